@@ -1,37 +1,36 @@
-"""A Celery task that runs once at a time in the fleet, whichever worker gets it.
+"""A Celery task that runs in one process at a time, whichever worker gets it.
 
-`celery -A celery_worker worker --concurrency 4`, on any number of machines. For Celery 5.7, and a
-token with `--allow lock:close-month`.
+    celery -A celery_worker worker --concurrency 4 --loglevel info
+    celery -A celery_worker call shop.close_month
+
+The broker is a folder, so that the example needs no server. Use your own in production.
 """
 
-import functools
+from pathlib import Path
 
-from celery import Celery
+from celery import Celery, signals
 
 import zlayer_native as zl
 from zlayer_native import blocking
 
-CLUSTER = {"servers": ["10.0.0.1:3670"], "token_file": "/etc/zlayer/token"}
+Path("broker").mkdir(exist_ok=True)
+folders = dict.fromkeys(("data_folder_in", "data_folder_out"), "broker")
+app = Celery("shop", broker="filesystem://", broker_transport_options=folders)
+cluster = blocking.Cluster.open(data_dir="data")
 
-app = Celery("shop", broker="redis://10.0.0.2")  # Or import your own.
 
-
-@functools.cache
-def cluster() -> blocking.ClusterAccess:
-    """Open the client in the first task, not on import: each process of the pool needs its own."""
-    return blocking.Client(**CLUSTER).start()
+@signals.worker_process_shutdown.connect
+def leave_folder(**_: object) -> None:
+    """Close the cluster, because the processes of the pool end without running exit handlers."""
+    cluster.close()
 
 
 @app.task(name="shop.close_month", soft_time_limit=600)
 def close_month() -> str:
-    """Close the month, or say who is at it. An error, or the time limit, releases the lock."""
+    """Close the month, or say who is closing it. An error or the time limit releases the lock."""
     try:
-        with cluster().lock("close-month", ttl=30, wait=0) as lock:
-            work(lock)
-            return f"closed under fence {lock.fence}"
+        with cluster.lock("close-month", ttl=30, wait=0):
+            # Your work goes here. Its writes are refused if the lock is lost.
+            return f"closed month {cluster.values.increment('closed-months')}"
     except zl.LockTimeout as held:
-        return f"it runs already, in {held.owner}"
-
-
-def work(lock: blocking.Lock) -> None:
-    """Stand for your work. Stop it when `lock.lost` is set: another process may begin."""
+        return f"already running in {held.owner}"

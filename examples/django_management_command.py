@@ -1,31 +1,27 @@
-"""A management command that runs once at a time in the fleet, whichever machine's cron starts it.
+"""A Django management command that runs once at a time, whoever starts it.
 
-Save it as `management/commands/close_month.py` of an application. For Django 5.2, and a token with
-`--allow lock:close-month`.
+Save it as `management/commands/close_month.py` of an application, and run `manage.py close_month`.
+Views that open the same folder share its locks and values.
 """
 
+from django.conf import settings
 from django.core.management.base import BaseCommand, CommandError
 
 import zlayer_native as zl
 from zlayer_native import blocking
 
-CLUSTER = {"servers": ["10.0.0.1:3670"], "token_file": "/etc/zlayer/token"}
-
 
 class Command(BaseCommand):
     """`manage.py close_month`."""
 
-    help = "Close the month, unless another machine is at it."
+    help = "Close the month, unless another process is closing it."
 
-    def handle(self, *args: object, **options: object) -> None:
-        """Run under the lock, or say who has it."""
-        with blocking.Client(**CLUSTER) as client:
+    def handle(self, *args: object, **options: object) -> str:
+        """Run under the lock, or say who holds it."""
+        with blocking.Cluster.open(data_dir=settings.BASE_DIR / "data") as cluster:
             try:
-                with client.lock("close-month", ttl=30, wait=0) as lock:
-                    self.close_month(lock)
+                with cluster.lock("close-month", ttl=30, wait=0):
+                    # Your work goes here. Its writes are refused if the lock is lost.
+                    return f"closed month {cluster.values.increment('closed-months')}"
             except zl.LockTimeout as held:
-                raise CommandError(f"it runs already, in {held.owner}") from None
-
-    def close_month(self, lock: blocking.Lock) -> None:
-        """Stand for your work. Stop it when `lock.lost` is set: another machine may begin."""
-        self.stdout.write(f"closed under fence {lock.fence}")
+                raise CommandError(f"already running in {held.owner}") from None

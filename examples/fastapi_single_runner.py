@@ -1,43 +1,43 @@
-"""A web application in several server processes, one of which runs the background task.
+"""A FastAPI application whose workers share a counter, and elect one to run a background task.
 
-`uvicorn --workers 4 fastapi_single_runner:app`, or gunicorn with workers of uvicorn, on any number
-of machines. The token needs `--allow elect:refresh`.
+    uvicorn --workers 4 fastapi_single_runner:app
+    curl http://127.0.0.1:8000/
+
+The cluster is opened in `lifespan`, so that a worker which stops hands the folder over.
 """
 
 import asyncio
-import contextlib
+import os
 from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
 
-from starlette.applications import Starlette  # FastAPI takes the same `lifespan`.
+from fastapi import FastAPI, Request
 
 import zlayer_native as zl
 
-CLUSTER = {"servers": ["10.0.0.1:3670"], "token_file": "/etc/zlayer/token"}
+
+async def refresh_if_elected(cluster: zl.Cluster) -> None:
+    """Run the background task whenever this process is elected."""
+    async for term in cluster.elect("refresh", ttl=10):
+        async with term:  # The block is cancelled if the term is lost.
+            while True:
+                await cluster.values.put("refreshed-by", str(os.getpid()))  # Your work goes here.
+                await asyncio.sleep(60)
 
 
-async def refresh(fence: int) -> None:
-    """Stand for your task. It is cancelled when another process is to run it."""
-    while True:
-        print(f"refreshed, in term {fence}", flush=True)
-        await asyncio.sleep(60)
+@asynccontextmanager
+async def lifespan(_: FastAPI) -> AsyncIterator[dict[str, zl.Cluster]]:
+    """Keep the folder open while this worker runs."""
+    async with zl.Cluster.open(data_dir="data") as cluster, asyncio.TaskGroup() as tasks:
+        refreshing = tasks.create_task(refresh_if_elected(cluster))
+        yield {"cluster": cluster}
+        refreshing.cancel()
 
 
-async def run_if_elected(client: zl.Client) -> None:
-    """Run the task each time that this process is elected."""
-    async for term in client.elect("refresh", ttl=10):
-        async with term:
-            await refresh(term.fence)
+app = FastAPI(lifespan=lifespan)
 
 
-@contextlib.asynccontextmanager
-async def lifespan(_: Starlette) -> AsyncIterator[None]:
-    """Open the client here, not on import: each server process needs one of its own."""
-    async with zl.Client(**CLUSTER) as client:
-        running = asyncio.create_task(run_if_elected(client))
-        yield
-        running.cancel()
-        with contextlib.suppress(asyncio.CancelledError):
-            await running
-
-
-app = Starlette(lifespan=lifespan)
+@app.get("/")
+async def visit(request: Request) -> dict[str, int]:
+    """Count a visit, across all workers."""
+    return {"visits": await request.state.cluster.values.increment("visits")}

@@ -1,36 +1,26 @@
-"""A web application under gunicorn, of which one process at a time in the fleet makes the report.
+"""A Flask application under gunicorn, of which one process at a time makes the report.
 
-`gunicorn --workers 4 gunicorn_report:app`, with or without `--preload`, on any number of machines;
-uWSGI and other servers that fork are alike. The token needs `--allow lock:report`.
+    gunicorn --workers 4 gunicorn_report:app
+    curl -X POST http://127.0.0.1:8000/report
+
+It also works with `--preload`, `--threads` and gevent's workers.
 """
 
-import functools
-from collections.abc import Iterable
-from wsgiref.types import StartResponse, WSGIEnvironment
+from flask import Flask
 
 import zlayer_native as zl
 from zlayer_native import blocking
 
-CLUSTER = {"servers": ["10.0.0.1:3670"], "token_file": "/etc/zlayer/token"}
+app = Flask(__name__)
+cluster = blocking.Cluster.open(data_dir="data")
 
 
-@functools.cache
-def cluster() -> blocking.ClusterAccess:
-    """Open the client at the first request, not on import: each server process needs its own."""
-    return blocking.Client(**CLUSTER).start()
-
-
-def make_report(lock: blocking.Lock) -> str:
-    """Stand for your work. Stop it when `lock.lost` is set: another process may begin."""
-    return f"made under fence {lock.fence}"
-
-
-def app(_: WSGIEnvironment, start_response: StartResponse) -> Iterable[bytes]:
-    """Make the report, or say who is at it."""
+@app.post("/report")
+def report() -> tuple[dict[str, object], int]:
+    """Make the next report, or say which process is making one."""
     try:
-        with cluster().lock("report", ttl=30, wait=0) as lock:
-            status, text = "200 OK", make_report(lock)
+        with cluster.lock("report", ttl=30, wait=0):
+            # Your work goes here. Its writes are refused if the lock is lost.
+            return {"report": int(cluster.values.increment("reports"))}, 200
     except zl.LockTimeout as held:
-        status, text = "409 Conflict", f"it is being made, by {held.owner}"
-    start_response(status, [("Content-Type", "text/plain; charset=utf-8")])
-    return [text.encode()]
+        return {"being_made_by": held.owner}, 409

@@ -1,7 +1,5 @@
 """Today's build and the releases, which are built from git on first use."""
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import json
@@ -18,6 +16,9 @@ ROOT = Path(__file__).parents[1]
 #: Has a folder for each release, named by its commit.
 RECORDED = Path(__file__).with_name("compat") / "recorded"
 RELEASES = sorted(path.name for path in RECORDED.glob("[0-9a-f]*"))
+
+#: The feature level of the newest release, which is the only one that runs beside this build.
+RELEASE_LEVEL = 9
 
 #: Names a folder of releases that are installed already, as virtual environments `COMMIT/`.
 INSTALLED_VARIABLE = "COMPAT_RELEASES"
@@ -88,7 +89,8 @@ def release(commit: str, *, optimised: bool = False) -> Build:
 
 def _build(commit: str, venv: Path, cargo_target: Path, profile: str) -> None:
     """Installs a release with the dependencies of its own lock, in a cargo profile."""
-    subprocess.run([sys.executable, "-m", "venv", "--clear", str(venv)], check=True)
+    # The releases lock a protobuf generator that has no wheels for Python 3.15.
+    subprocess.run(["python3.14", "-m", "venv", "--clear", str(venv)], check=True)
     source = venv / "source"
     export(commit, source)
     env = os.environ | {
@@ -101,10 +103,9 @@ def _build(commit: str, venv: Path, cargo_target: Path, profile: str) -> None:
         "CARGO_INCREMENTAL": "0",
     }
     pip = [str(venv / "bin" / "python"), "-m", "pip", "install", "--quiet", "--no-compile"]
-    if sys.version_info >= (3, 14):
-        # The locks up to 0.5.0 have no markers, and this backport exists only for older Pythons.
-        lock = source / "requirements" / "dev.lock"
-        lock.write_text(re.sub(r"(?m)^backports-zstd==.*\n(?: .*\n)*", "", lock.read_text()))
+    # The locks up to 0.5.0 have no markers, and this backport exists only for older Pythons.
+    lock = source / "requirements" / "dev.lock"
+    lock.write_text(re.sub(r"(?m)^backports-zstd==.*\n(?: .*\n)*", "", lock.read_text()))
     for args in (
         ["--no-deps", "--require-hashes", "-r", "requirements/dev.lock"],
         ["--no-deps", "--no-build-isolation", "--editable", "."],

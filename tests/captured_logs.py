@@ -1,7 +1,5 @@
 """Records of a daemon's loggers, captured as their fields."""
 
-from __future__ import annotations
-
 import contextlib
 import logging
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Running clusters of each mode, for the contract that they all keep."""
 
-from __future__ import annotations
-
 import contextlib
 import shutil
 from collections.abc import AsyncIterator
@@ -11,7 +9,7 @@ from typing import Any
 from tests.patience import patient
 from tests.ports import free_port
 from zlayer_native import Cluster, Config
-from zlayer_native.node.identity.authority import Authority
+from zlayer_native.identity.authority import Authority
 
 #: Modes whose servers vote, or need not: they have locks, elections and values.
 VOTING_MODES = ("single-node", "raft", "worker-tier")

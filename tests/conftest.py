@@ -4,8 +4,6 @@ A background job of a shell ignores SIGINT, `nohup` ignores SIGHUP, a person's s
 a locale, a proxy and settings of its own; children inherit all of it.
 """
 
-from __future__ import annotations
-
 import gc
 import os
 import signal

@@ -1,7 +1,5 @@
 """Files that a test mounts into a folder, and that no clean-up of that folder may touch."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import subprocess

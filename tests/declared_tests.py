@@ -1,7 +1,5 @@
 """The tests that a source file declares, for checks of documents that name tests."""
 
-from __future__ import annotations
-
 import ast
 import re
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A stand-in for NVIDIA's library, with which a worker reports two GPUs."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -4,8 +4,6 @@ Imports take most of a command's time. A test of imports, signals, terminals or 
 starts a real process instead.
 """
 
-from __future__ import annotations
-
 import atexit
 import contextlib
 import gc

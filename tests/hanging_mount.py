@@ -9,8 +9,6 @@ A child process serves it. That unmounts it and ends when its input closes, and 
 with the test's process. Calls that still wait then fail, so nothing stays blocked.
 """
 
-from __future__ import annotations
-
 import ctypes
 import errno
 import os
@@ -185,7 +183,7 @@ def _serve(device: int, files: _Files) -> None:
                 os.write(1, b"%d\n" % calls if told == b"count" else b"ok\n")
             else:
                 held.append(os.read(device, 1 << 17))
-        except (FileNotFoundError, BlockingIOError):  # The caller was killed meanwhile.
+        except FileNotFoundError, BlockingIOError:  # The caller was killed meanwhile.
             continue
 
 

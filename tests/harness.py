@@ -4,8 +4,6 @@ Daemons are started, signalled and waited for by `zlayer_native.bench`, as the p
 This adds configuration files, other programs than today's `zlayerd`, and views for assertions.
 """
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import json
@@ -18,8 +16,9 @@ import sys
 import tempfile
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
+import httpx
 import psutil
 
 from tests import forked
@@ -28,9 +27,8 @@ from tests.ports import free_port
 from zlayer_native.node.temporary.local_daemons import Daemon, LocalServer, LocalWorker
 from zlayer_native.node.temporary.settling import LEVEL_MAX, wait_settled
 from zlayer_native.node.temporary.waiting import polls
+from zlayer_native.replicas.settings import ServiceSettings
 from zlayer_native.system.processes.child_process import LoggedProcess
-
-T = TypeVar("T")
 
 ZLAYERD = [sys.executable, "-m", "zlayer_native.cli"]
 
@@ -38,7 +36,7 @@ ZLAYERD = [sys.executable, "-m", "zlayer_native.cli"]
 NO_CAS = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
 
 
-def eventually(check: Callable[[], T], *, within: float, what: str | Callable[[], str]) -> T:
+def eventually[T](check: Callable[[], T], *, within: float, what: str | Callable[[], str]) -> T:
     """Polls `check` until it is true; fails with `what` after `within` seconds.
 
     Where `what` is a function, it says then how things are.
@@ -51,10 +49,19 @@ def eventually(check: Callable[[], T], *, within: float, what: str | Callable[[]
 
 
 class Process(LoggedProcess):
-    """One `zlayerd` process with its output in a file, and the environment of the test."""
+    """One `zlayerd` process with its output in a file, and the environment of the test.
+
+    A worker trusts all projects, so that its replicas can use the test's private folders. A test of
+    their accounts passes `--set=services.project_accounts=true`.
+    """
 
     def __init__(self, args: Sequence[str], log: Path, program: Sequence[str] = ZLAYERD) -> None:
-        super().__init__([*program, *args], log, {**os.environ, "NO_COLOR": "1"})
+        env = {**os.environ, "NO_COLOR": "1"}
+        # An earlier release lacks the key. It has its own interpreter, or else is being recorded.
+        has_key = sys.executable in program and hasattr(ServiceSettings, "project_accounts")
+        if has_key and "worker" in args[:1]:
+            env["ZLAYER_SERVICES__PROJECT_ACCOUNTS"] = "false"
+        super().__init__([*program, *args], log, env)
 
     def terminate(self, within: float = 60.0) -> int:
         """SIGTERM; returns the exit code."""
@@ -77,6 +84,9 @@ class Server(LocalServer):
 
     #: Its latest process.
     process: Process | None
+    #: Seconds for each request of `client`.
+    request_secs = 60.0
+    _client: httpx.Client | None = None
 
     def __init__(self, name: str, data: Path, log: Path, host: str = "127.0.0.1") -> None:
         hosts = ("127.0.0.1", host, host)
@@ -85,6 +95,34 @@ class Server(LocalServer):
     def program(self, program: Sequence[str] = ZLAYERD) -> list[str]:
         """The program as a process of this server's host."""
         return list(program)
+
+    @property
+    def client(self) -> httpx.Client:
+        """A cached HTTP client, which is kept across restarts until `forget_client`."""
+        if self._client is None:
+            self._client = self.new_client(self.request_secs)
+        return self._client
+
+    def new_client(self, timeout: float) -> httpx.Client:
+        """Makes a client with the secret that the server has now; `timeout` is in seconds."""
+        return httpx.Client(
+            base_url=self.url,
+            headers={"Authorization": f"Bearer {self.admin_token.read_text().strip()}"},
+            timeout=timeout,
+            transport=self.transport(),
+            trust_env=False,  # Never use a proxy for loopback.
+            verify=False,  # Our own child on loopback; loading the CAs takes 50 ms.
+        )
+
+    def forget_client(self) -> None:
+        """Closes `client`; the next one reads the address and the secret again."""
+        if self._client is not None:
+            self._client.close()
+            self._client = None
+
+    def transport(self) -> httpx.BaseTransport | None:
+        """Overridden for servers in another network namespace."""
+        return None
 
     def get(self, path: str, **params: Any) -> Any:
         return self.client.get(path, params=params).raise_for_status().json()

@@ -1,7 +1,5 @@
 """What the package requires, and the small installation of `requirements/worker.txt`."""
 
-from __future__ import annotations
-
 import os
 import tomllib
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Package indexes on loopback, and a small build backend that they offer."""
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import functools

@@ -1,7 +1,5 @@
 """Wheels and archives made on the spot, and a web server on loopback that can stall."""
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 import http.server

@@ -1,7 +1,5 @@
 """How long tests, and the clusters of tests, wait. Only a test that fails waits that long."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

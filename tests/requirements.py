@@ -1,7 +1,5 @@
 """What tests need from the machine: it is there, or the test fails and says what is missing."""
 
-from __future__ import annotations
-
 import shutil
 
 import pytest

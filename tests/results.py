@@ -1,7 +1,5 @@
 """Figures of a long run, kept as `benches/results` keeps them: with the commit and the machine."""
 
-from __future__ import annotations
-
 import json
 import math
 import os

@@ -1,7 +1,5 @@
 """Certificates of a web site, as its owner would get them."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

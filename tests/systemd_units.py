@@ -1,7 +1,5 @@
 """Reading of systemd's unit files."""
 
-from __future__ import annotations
-
 
 def service_settings(unit: str) -> dict[str, str]:
     """The settings in the section [Service] of a unit."""

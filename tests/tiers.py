@@ -3,8 +3,6 @@
 `python -m tests.tiers` writes the costs of the last `.ci/run` and `make test-more` into that file.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """A user's project with one file of tests, no conftest, and a temporary folder of its own."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import shutil

@@ -1,7 +1,5 @@
 """Files that another process removes between two looks at them."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import os

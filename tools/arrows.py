@@ -1,7 +1,5 @@
 """Read which file of a crate or a Python package uses which other one."""
 
-from __future__ import annotations
-
 import ast
 import re
 from collections import defaultdict

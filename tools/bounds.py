@@ -3,11 +3,9 @@
     python tools/bounds.py lowest-direct [PYTEST ARGUMENTS]
     python tools/bounds.py highest [PYTEST ARGUMENTS]
 
-Needs uv, and the core built in python/ (`make build`), which fits any Python from 3.11 on: set
-UV_PYTHON for another one than this.
+Needs uv, and the core built in python/ (`make build`). Set UV_PYTHON for another interpreter
+than this one.
 """
-
-from __future__ import annotations
 
 import os
 import shutil

@@ -1,7 +1,5 @@
 """The overloads of `admin_request`, from the declarations in Rust; for `gen_bridge.py`."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from bridge_schemas import REF, Schema
@@ -15,7 +13,7 @@ _MODULE = '''"""The response type of each admin request.
 
 from typing import Protocol, overload
 
-from {package} import {modules}
+lazy from {package} import {modules}
 
 
 class AdminOverloads(Protocol):

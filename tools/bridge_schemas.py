@@ -7,8 +7,6 @@ Each variant of a Rust enum with data becomes a type of its own:
 * variants without data are together `Plain` and the enum's name: `PlainVerb`.
 """
 
-from __future__ import annotations
-
 import keyword
 import textwrap
 from typing import Any

@@ -1,8 +1,8 @@
 """Find import circles between the files, and between the folders, of each crate and package.
 
 A circle is a set of files of which each one uses something of the next. Uses are read from the
-source text: in Rust from `use` items and from paths in the code, in Python from every import, those
-under `TYPE_CHECKING` and inside functions included. A name that a facade (`mod.rs`, `lib.rs`,
+source text: in Rust from `use` items and from paths in the code, in Python from every import, lazy
+ones included. A name that a facade (`mod.rs`, `lib.rs`,
 `__init__.py`) hands on counts as a use of the file that defines it. Rust's tests are left out.
 
 Folders are compared with what lies beside them: within each folder, a subfolder counts as one
@@ -11,30 +11,13 @@ file that has the uses of all files below it. In Rust, `name.rs` belongs to the 
 `python tools/circles.py [ROOT]` prints each circle with its arrows and exits 1 if there is one.
 """
 
-from __future__ import annotations
-
 import sys
-import tomllib
 from collections.abc import Callable, Iterable
 from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).parent))
 
 from arrows import Arrows, python_arrows, rust_arrows
-
-
-def _allowed() -> set[tuple[str, ...]]:
-    """Return the imports that may close a circle of folders: the exceptions to the layers."""
-    project = tomllib.loads((Path(__file__).parent.parent / "pyproject.toml").read_text())
-    contracts = project["tool"]["importlinter"]["contracts"]
-    (layers,) = (one for one in contracts if one["type"] == "layers")
-    return {tuple(one.split(" -> ")) for one in layers["ignored_imports"]}
-
-
-def _module(file: Path) -> str:
-    """Return the dotted name of a file of the package."""
-    below = file.with_suffix("").as_posix().rpartition("/python/")[2]
-    return below.removesuffix("/__init__").replace("/", ".")
 
 
 def circles(arrows: Arrows) -> list[list[Path]]:
@@ -79,11 +62,8 @@ def source_folders(root: Path) -> Iterable[tuple[Path, Callable[[Path], Arrows]]
 def between_folders(arrows: Arrows) -> Arrows:
     """Return each arrow as one between the two entries of the folder that holds both its ends."""
     lifted: Arrows = {}
-    allowed = _allowed()
     for file, uses in arrows.items():
         for used in uses:
-            if (_module(file), _module(used)) in allowed:
-                continue
             pairs = zip(_entries(file), _entries(used), strict=False)
             start, end = next((pair for pair in pairs if pair[0] != pair[1]), (file, used))
             example = f"{file.name} uses {used.name}"

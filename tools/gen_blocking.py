@@ -3,52 +3,64 @@
 Usage: gen_blocking.py [--check]
 """
 
-from __future__ import annotations
-
 import ast
 import subprocess
 import sys
 from pathlib import Path
 
 PACKAGE = Path(__file__).parent.parent / "python/zlayer_native"
-#: Each class with its module below `client`, and the attribute of a cluster that has it.
+#: Each class with its module, and the attribute of a cluster that has it.
 CLASSES = {
-    "KV": ("coordination/kv", "values"),
-    "ClusterServices": ("library/services", "services"),
-    "ClusterJobs": ("library/jobs", "jobs"),
-    "ClusterApps": ("library/applications", "apps"),
-    "ClusterSecrets": ("library/secrets", "secrets"),
-    "ClusterVolumes": ("library/volumes", "volumes"),
+    "KV": ("library/values/kv", "values"),
+    "ClusterServices": ("client/connection/services", "services"),
+    "ClusterJobs": ("client/connection/jobs", "jobs"),
+    "ClusterApps": ("client/connection/applications", "apps"),
+    "ClusterSecrets": ("client/connection/secrets", "secrets"),
+    "ClusterVolumes": ("client/connection/volumes", "volumes"),
 }
 #: The same for the classes that administer a cluster.
 ADMINISTRATIVE = {
-    "ClusterProjects": ("remote/projects", "projects"),
-    "ClusterApiTokens": ("remote/api_tokens", "api_tokens"),
-    "ClusterTokens": ("remote/tokens", "tokens"),
-    "ClusterClients": ("remote/clients", "clients"),
-    "ClusterRaft": ("remote/raft", "raft"),
-    "ClusterCa": ("remote/ca", "ca"),
-    "ClusterRoutes": ("remote/routes", "routes"),
+    "ClusterProjects": ("client/remote/projects", "projects"),
+    "ClusterApiTokens": ("client/remote/api_tokens", "api_tokens"),
+    "ClusterTokens": ("client/remote/tokens", "tokens"),
+    "ClusterClients": ("client/remote/clients", "clients"),
+    "ClusterRaft": ("client/remote/raft", "raft"),
+    "ClusterCa": ("client/remote/ca", "ca"),
+    "ClusterRoutes": ("client/remote/routes", "routes"),
 }
 #: The classes that have the others as attributes: their modules, and those others.
 HOLDERS = {
-    "Connection": ("library/connection", CLASSES),
-    "Administration": ("remote/administration", ADMINISTRATIVE),
+    "Connection": ("client/connection/connection", CLASSES),
+    "Administration": ("client/remote/administration", ADMINISTRATIVE),
 }
-#: The results that have a hand-written blocking class, with its module below `blocking`.
+#: The attributes of those classes. All but `values` are made at their first use.
+PARTS = {attribute for _, attribute in (CLASSES | ADMINISTRATIVE).values()}
+#: The results that have a hand-written blocking class, with its module below `library/blocking`.
 WRAPPED = {"Mirror": "mirror"}
+#: The modules that the blocking holders import eagerly.
+ALWAYS_NEEDED = ("._public", ".process_bound", ".library.blocking", ".generated.connection")
 HEAD = """\"\"\"Written by tools/gen_blocking.py from the asynchronous classes. Do not edit.\"\"\"
-
-from __future__ import annotations
 
 from collections.abc import Iterator
 from typing import Any
 
 from zlayer_native.system.process_bound import ProcessBound, each_returned
-from zlayer_native._public import public_blocking, undocumented
-from zlayer_native.blocking.iterators import ClosableIterator
-from zlayer_native.blocking.loop import EventLoopThread
+from zlayer_native._public import public_blocking
+from zlayer_native.library.blocking.iterators import ClosableIterator
+from zlayer_native.library.blocking.loop import EventLoopThread
 """
+
+
+def _target(name: str) -> str:
+    """Return the module that gets a blocking class. That of values belongs to the library."""
+    return "library/blocking/values" if name == "values" else f"blocking/generated/{name}"
+
+
+def _deferred(statement: str) -> str:
+    """Make an import of the package's own code lazy, unless every cluster needs that code."""
+    is_needed = any(module in statement for module in ALWAYS_NEEDED)
+    is_eager = not statement.startswith("lazy ") and "zlayer_native" in statement
+    return f"lazy {statement}" if is_eager and not is_needed else statement
 
 
 def _method(owner: str, node: ast.FunctionDef | ast.AsyncFunctionDef) -> str:
@@ -60,7 +72,8 @@ def _method(owner: str, node: ast.FunctionDef | ast.AsyncFunctionDef) -> str:
     returns = ast.unparse(node.returns or ast.Constant(None))
     body = f"{'return ' * (returns != 'None')}self._loop.run({call})"
     if (owner, node.name) == ("KV", "items"):  # One call, instead of one for each item.
-        body = "return each_returned(lambda: self._run(self._calls._listing(prefix, stale=stale)))"
+        listing = call.replace("_inner.items", "_calls._listing")
+        body = f"return each_returned(lambda: self._run({listing}))"
         returns = returns.removeprefix("Async")
     elif returns.startswith("AsyncIterator"):
         body = f"return self._loop.each({call})"
@@ -70,6 +83,8 @@ def _method(owner: str, node: ast.FunctionDef | ast.AsyncFunctionDef) -> str:
         body = f"return self._run({call.replace('_inner', '_calls', 1)})"
     elif "AsyncIterator" in returns:
         body = f"now, later = self._loop.run({call})\n        return now, self._loop.each(later)"
+    elif node.name in PARTS and owner in HOLDERS:
+        body = f"return {returns}(self._inner, self._loop)"
     summary = (ast.get_docstring(node) or "").partition("\n")[0]
     returns = returns.replace("AsyncIterator", "ClosableIterator")
     signature = f"{node.name}({ast.unparse(own)}) -> {returns}"
@@ -78,29 +93,35 @@ def _method(owner: str, node: ast.FunctionDef | ast.AsyncFunctionDef) -> str:
 
 
 def _module(name: str, source: str, attribute: str | None) -> str:
-    tree = ast.parse((PACKAGE / f"client/{source}.py").read_text())
+    tree = ast.parse((PACKAGE / f"{source}.py").read_text())
     classes = {one.name: one for one in tree.body if isinstance(one, ast.ClassDef)}
-    twins = {"annotations", "Connection", *CLASSES, *ADMINISTRATIVE, *WRAPPED}
+    twins = {"Connection", *CLASSES, *ADMINISTRATIVE, *WRAPPED}
     statements = [node for node in tree.body if isinstance(node, ast.Import | ast.ImportFrom)]
     for statement in statements:
         statement.names = [alias for alias in statement.names if alias.name not in twins]
     imports = [ast.unparse(statement) for statement in statements if statement.names]
-    home = f"zlayer_native.client.{source.replace('/', '.')}"
-    imports += [f"from {home} import {one}" for one in classes if one != name]
-    imports += [f"from zlayer_native.blocking.{file} import {one}" for one, file in WRAPPED.items()]
+    home = f"zlayer_native.{source.replace('/', '.')}"
+    aliases = [node.name.id for node in tree.body if isinstance(node, ast.TypeAlias)]
+    imports += [f"from {home} import {one}" for one in [*classes, *aliases] if one != name]
+    imports += [
+        f"from zlayer_native.library.blocking.{file} import {one}" for one, file in WRAPPED.items()
+    ]
     imports.append(f"import {home} as original")
     parts, mark, base = "", "@public_blocking", "ProcessBound"
     summary = f"The same as `zlayer_native.{name}`, without asyncio; usable from any thread."
     if name == "KV":
-        imports.append("from zlayer_native.blocking.value_calls import value_calls")
+        imports.append("from zlayer_native.library.blocking.value_calls import value_calls")
         parts = "        self._calls, self._run = value_calls(self._inner, loop)\n"
     if name == "Administration":
         imports.append("from zlayer_native.blocking.generated.connection import Connection")
         parts, mark, base = "        super().__init__(cluster, loop)\n", "", "Connection"
         summary = "The calls that `Cluster` and `RemoteConnection` share."
     for part, (_, held_as) in () if attribute else HOLDERS[name][1].items():
-        imports.append(f"from zlayer_native.blocking.generated.{held_as} import {part}")
-        parts += f"        self.{held_as} = {part}(cluster, loop)\n"
+        imports.append(f"from zlayer_native.{_target(held_as).replace('/', '.')} import {part}")
+        if part == "KV":
+            parts += f"        self.{held_as} = {part}(cluster, loop)\n"
+    if name in HOLDERS:
+        imports = [_deferred(statement) for statement in imports]
     methods = (
         _method(name, one)
         for one in classes[name].body
@@ -137,7 +158,7 @@ def main() -> int:
     """Write the modules; with `--check`, fail if one of them differs."""
     holders = {name: (source, None) for name, (source, _) in HOLDERS.items()}
     for name, (source, attribute) in {**CLASSES, **ADMINISTRATIVE, **holders}.items():
-        path = PACKAGE / f"blocking/generated/{attribute or name.lower()}.py"
+        path = PACKAGE / f"{_target(attribute or name.lower())}.py"
         text = tidied(_module(name, source, attribute), path)
         if "--check" not in sys.argv:
             path.write_text(text)

@@ -4,8 +4,6 @@ A development build of the core has the JSON schemas (`rust/zlayer-server/src/sc
 datamodel-code-generator makes `TypedDict`s of them.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import subprocess

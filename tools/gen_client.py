@@ -4,8 +4,6 @@ The CLI and `connect` make their requests through the generated methods, so mypy
 parameter, body and response field against the server's routes.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import re
@@ -42,16 +40,12 @@ _WORKLOADS = ("services", "jobs", "applications")
 _SCALARS = {"string": "str", "integer": "int", "boolean": "bool"}
 
 _OPERATIONS_HEAD = '''
-from __future__ import annotations
-
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Literal, cast
+from typing import Literal, cast
 
 from zlayer_native.client.generated import paths
 from zlayer_native.client.request_parts import JsonRequests, query_of
-
-if TYPE_CHECKING:
-    from zlayer_native.client.generated import documents
+lazy from zlayer_native.client.generated import documents
 
 
 class Operations(JsonRequests):
@@ -195,6 +189,7 @@ def _documents(routes: list[Route], schemas: dict[str, Any]) -> str:
         target_python_version=PythonVersion.PY_311,
         custom_file_header="\n",
         formatters=[],
+        disable_future_imports=True,
         collapse_root_models=True,
         enum_field_as_literal=LiteralType.All,
         field_constraints=True,

@@ -4,8 +4,6 @@ References are made from the source each time. The site has the repository's fol
 link between pages is right on both. A link that leads nowhere ends the build.
 """
 
-from __future__ import annotations
-
 import re
 import shutil
 import subprocess

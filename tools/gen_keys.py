@@ -1,12 +1,10 @@
-"""Write the keywords of `Service`, `Job` and the cluster modes for type checkers.
+"""Write the models' keywords for type checkers, and the configuration's defaults.
 
 A model's fields have the types of what it keeps, such as a tuple for `exec`. Its constructor takes
 whatever a file may have, such as a list.
 
 Usage: gen_keys.py [--check]
 """
-
-from __future__ import annotations
 
 import enum
 import sys
@@ -21,6 +19,7 @@ from pydantic.fields import FieldInfo
 from zlayer_native.model.jobs.declaration import Job
 from zlayer_native.model.scalars.labels import Labels
 from zlayer_native.model.services.declaration import Service
+from zlayer_native.node.config import Config
 from zlayer_native.node.config.peers import StaticPeer
 from zlayer_native.node.config.raft import Raft
 from zlayer_native.node.config.static import Static
@@ -28,8 +27,6 @@ from zlayer_native.node.config.worker_tier import WorkerTierServer, WorkerTierWo
 
 PACKAGE = Path(__file__).parent.parent / "python/zlayer_native"
 HEAD = '''"""Written by tools/gen_keys.py from the models. Do not edit."""
-
-from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from datetime import timedelta
@@ -116,11 +113,18 @@ def _settings(name: str, *models: type[BaseModel]) -> str:
     return "\n".join(["\n", *lines, ""])
 
 
+def _defaults() -> str:
+    """Return a module with the defaults that are the same on every machine."""
+    defaults = Config(data_dir=Path("/")).model_dump(exclude={"name", "data_dir"})
+    return f"DEFAULTS: dict[str, Any] = {defaults!r}\n"
+
+
 def main() -> int:
     """Write the modules; with `--check`, fail if one of them differs."""
     modes = [Raft, Static, StaticPeer, WorkerTierServer, WorkerTierWorker]
     modules = {
         "model/workload/keywords.py": [_keywords(Service), _keywords(Job)],
+        "node/config/defaults.py": [_defaults()],
         "node/config/keywords.py": [
             *(_settings(mode.__name__, mode) for mode in modes),
             _settings("WorkerTier", WorkerTierServer, WorkerTierWorker),

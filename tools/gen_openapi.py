@@ -4,8 +4,6 @@ All of it comes from the routes: paths, methods and scopes from `api/routes/app.
 the handlers' signatures and docstrings.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import sys

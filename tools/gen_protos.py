@@ -4,8 +4,6 @@ Python goes to `python/zlayer_native/_proto/` (messages, type stubs, and gRPC co
 that Python serves), Rust to `rust/zlayer-wire/src/generated/`. Neither is ever edited by hand.
 """
 
-from __future__ import annotations
-
 import argparse
 import re
 import subprocess

@@ -6,8 +6,6 @@ them from the stub. The stub's signatures are written by hand, and checked by my
 Usage: gen_stub.py [--check]
 """
 
-from __future__ import annotations
-
 import ast
 import sys
 import textwrap

@@ -3,8 +3,6 @@
 They are committed, unlike the other references, because no command of the package prints them.
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
 from pathlib import Path

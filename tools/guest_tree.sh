@@ -1,10 +1,11 @@
 #!/usr/bin/env bash
-# Build the files of a Debian machine for tests/machines, from Debian's packages. Needs root.
+# Build the files of a Debian machine for tests/machines, from Debian's packages and conda-forge's Python. Needs root and micromamba.
 #
 #   tools/guest_tree.sh bookworm|trixie
 #
-# target/machines/RELEASE/ gets `tree`, `kernel` and `initrd`. The tree has a virtual environment in /opt/zlayer with the
-# package's dependencies; the tests add the wheel. Does nothing if neither this script nor the lock file has changed.
+# target/machines/RELEASE/ gets `tree`, `kernel` and `initrd`. The tree has Debian's Python and Python 3.15, and in /srv/wheels
+# the dependencies of the last release and of this checkout; the tests install the package.
+# Does nothing if neither this script nor the lock file has changed.
 set -euo pipefail
 
 release=${1:?usage: guest_tree.sh bookworm|trixie}
@@ -12,6 +13,8 @@ root=$(cd "$(dirname "$0")/.." && pwd)
 folder=$root/target/machines/$release
 tree=$folder/tree
 lock=$root/requirements/run.lock
+# The release that the tests upgrade from.
+last_release=9d12b9e5
 
 packages=systemd-sysv,udev,dbus,kmod,procps,iproute2,openssh-server,linux-image-cloud-amd64,tiny-initramfs,busybox-static
 packages+=,python3,python3-venv,podman,crun,postgresql,nftables,iputils-ping,iptables,ufw,wireguard-tools,wireguard-go
@@ -48,15 +51,23 @@ INITRD=No mmdebstrap --quiet --mode=root --variant=apt --include="$packages" "${
 
 inside() { env -i PATH=/usr/sbin:/usr/bin LANG=C.UTF-8 chroot "$tree" "$@"; }
 
-# The machines reach no index, so the host's pip fetches the packages for their Python.
-python=$(inside python3 -c 'import sys; print("%d.%d" % sys.version_info[:2])')
+# As in docs/guides/set-up.md.
+micromamba create --quiet --yes --always-copy --prefix "$tree/opt/python3.15" --relocate-prefix /opt/python3.15 \
+  --channel conda-forge python=3.15
+ln -s /opt/python3.15/bin/python3.15 "$tree/usr/local/bin/"
+
+# The machines reach no index, so the host's pip fetches the packages of a lock file for one of their Pythons.
 bin=$root/${VENV:-.venv}/bin
-# pip would evaluate the lock's markers for the host's Python.
-"$bin/uv" pip compile --quiet --no-deps --generate-hashes --python-version "$python" "$lock" >"$folder/requirements.txt"
-"$bin/python" -m pip download --quiet --disable-pip-version-check --no-deps --only-binary :all: \
-  --python-version "$python" --dest "$tree/srv/wheels" -r "$folder/requirements.txt"
-inside python3 -m venv /opt/zlayer
-inside sh -c '/opt/zlayer/bin/pip install --quiet --no-index --no-deps /srv/wheels/*.whl && rm -r /srv/wheels'
+download() {
+  # pip would evaluate the lock's markers for the host's Python.
+  "$bin/uv" pip compile --quiet --no-deps --generate-hashes --python-version "$1" - >"$folder/requirements.txt"
+  "$bin/python" -m pip download --quiet --disable-pip-version-check --no-deps --only-binary :all: \
+    --python-version "$1" --dest "$tree/srv/wheels" -r "$folder/requirements.txt"
+}
+download 3.15 <"$lock"
+git -C "$root" show "$last_release:requirements/run.lock" |
+  download "$(inside python3 -c 'import sys; print("%d.%d" % sys.version_info[:2])')"
+printf '[global]\nno-index = true\nfind-links = /srv/wheels\n' >"$tree/etc/pip.conf"
 
 # The kernel's command line names the machine and gives it its address in the cluster. eth0 only serves ssh.
 rm -f "$tree/etc/hostname" "$tree/etc/resolv.conf"

@@ -3,8 +3,6 @@
 Reads `cargo metadata`; exits 1 and names each dependency that points the wrong way.
 """
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys
@@ -13,11 +11,9 @@ from typing import Any
 _BELOW_REQUESTS = {"zlayer-net", "zlayer-raft", "zlayer-scheduler", "zlayer-core", "zlayer-lease"}
 _BELOW_ENDS = {"zlayer-requests", "zlayer-wire", *_BELOW_REQUESTS}
 
-#: Which of our crates each one may use, besides zlayer-collections and zlayer-serde.
+#: Which of our crates each one may use.
 ARROWS: dict[str, set[str]] = {
     "base2histogram": set(),
-    "zlayer-collections": set(),
-    "zlayer-serde": set(),
     "zlayer-lease": set(),
     "zlayer-core": {"zlayer-lease"},
     "zlayer-scheduler": {"zlayer-core"},
@@ -107,8 +103,7 @@ def main() -> int:
         f"{name} has no arrows in tools/layers.py" for name in ours.values() if name not in ARROWS
     ]
     for member, name in ours.items():
-        allowed_crates = ARROWS.get(name, set()) | {"zlayer-collections", "zlayer-serde"}
-        wrong = {ours[used] for used in edges[member] if used in ours} - allowed_crates
+        wrong = {ours[used] for used in edges[member] if used in ours} - ARROWS.get(name, set())
         problems += [
             f"{name} depends on {used}, which its room may not use" for used in sorted(wrong)
         ]

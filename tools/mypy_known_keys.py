@@ -4,8 +4,6 @@ mypy checks `response["key"]`, but accepts any key in `get`, so a misspelt field
 absent. For a union, one of its members has to declare the key.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import cast
 

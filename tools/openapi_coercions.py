@@ -5,8 +5,6 @@ pydantic describes the value that a field keeps, such as text. A request may als
 Responses never have those types, so a schema that requests widen gets a copy, named `…Input`.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable

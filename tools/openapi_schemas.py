@@ -1,10 +1,8 @@
-"""JSON schemas of the package's types, for `gen_openapi.py`. Import it before the package.
+"""JSON schemas of the package's types, for `gen_openapi.py`.
 
 A field's description is the comment `#:` above it, the string below it, or its line below
 `Attributes:`.
 """
-
-from __future__ import annotations
 
 import ast
 import contextlib
@@ -12,7 +10,6 @@ import inspect
 import itertools
 import re
 import textwrap
-import typing
 from typing import Any
 
 import typing_extensions
@@ -20,13 +17,8 @@ from openapi_coercions import add_coercions
 from pydantic import TypeAdapter
 from pydantic.json_schema import GenerateJsonSchema, JsonSchemaValue
 
-# On Python 3.11 pydantic takes the TypedDicts of typing_extensions alone. A worker does not load
-# that module, so the package's types are made with it here only.
-typing.TypedDict = typing_extensions.TypedDict
-
-from zlayer_native.api.messages.compat import DEPRECATED  # noqa: E402
-from zlayer_native.api.messages.fields import Expected  # noqa: E402
-from zlayer_native.node.config.display.docstrings import attributes  # noqa: E402
+from zlayer_native.api.messages.fields import Expected
+from zlayer_native.node.config.display.docstrings import attributes
 
 _PREFIX = "#/components/schemas/"
 
@@ -78,7 +70,7 @@ def _described(schema: JsonSchemaValue, cls: type) -> JsonSchemaValue:
             field = schema["properties"][shown]
             field["description"] = f"{text} {field.get('description', '')}".strip()
     for each in (schema, *schema["properties"].values()):
-        if each.get("description", "").startswith(DEPRECATED):
+        if each.get("description", "").startswith("Deprecated:"):
             each["deprecated"] = True
     return schema
 

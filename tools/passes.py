@@ -1,7 +1,5 @@
 """Remembers which parts of the release check have passed, each under a hash of its inputs."""
 
-from __future__ import annotations
-
 import ast
 import fnmatch
 import hashlib
@@ -97,7 +95,7 @@ class Passes:
             passes = json.loads(self._path.read_bytes())
         except FileNotFoundError:
             return {}
-        except (OSError, ValueError):
+        except OSError, ValueError:
             passes = None
         if isinstance(passes, dict) and all(
             isinstance(kept, list) and all(isinstance(digest, str) for digest in kept)

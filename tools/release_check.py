@@ -8,8 +8,6 @@ Each part sets up what it needs, and is sized to take less than an hour on two c
 are `slow-hour`, whose test is an hour without servers, and `slow-kernel` where there is no KVM.
 """
 
-from __future__ import annotations
-
 import argparse
 import functools
 import os
@@ -47,7 +45,6 @@ SLOW_TESTS = {
     "slow-releases": SlowTests(
         (
             "tests/compat",
-            "tests/cluster/projects/test_mixed_releases.py",
             "tests/cluster/network/test_upgrade.py",
         )
     ),
@@ -80,7 +77,8 @@ SLOW_TESTS = {
     ),
     "slow-machines": SlowTests(("tests/machines",), "test-machines-setup"),
     "slow-upgrade": SlowTests(
-        _below("machines", "test_upgrade_command.py", "test_bad_wheels.py"), "test-machines-setup"
+        _below("machines", "test_upgrade_command.py", "test_bad_wheels.py", "test_interpreters.py"),
+        "test-machines-setup",
     ),
     "slow-kernel": SlowTests(
         _below("machines", "test_kernel.py"), "test-kernel-setup", needs_speed=True
@@ -104,8 +102,6 @@ _CARGO_FILES = ("Cargo.lock", "*Cargo.toml")
 #: The simulator also compiles the guard's rules.
 _OF_SIMULATOR = (
     *_CARGO_FILES,
-    "rust/zlayer-collections/*",
-    "rust/zlayer-serde/*",
     "rust/zlayer-lease/*",
     "rust/zlayer-core/*",
     "rust/zlayer-scheduler/*",

@@ -8,8 +8,6 @@ pauses the test and every process that it has started, as a busy host pauses a v
 Round N draws its stalls from the seed `--seed` + N - 1, so that one round's can be repeated.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import ctypes

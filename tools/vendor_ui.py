@@ -4,8 +4,6 @@ To upgrade one, change its version and run `make ui-vendor`. It stops and prints
 archive; check the release, put the hash here, and run it again.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 import subprocess

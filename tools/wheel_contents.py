@@ -1,7 +1,6 @@
 """Checks a finished wheel: its tag, its metadata, and the programs in it."""
 
-from __future__ import annotations
-
+import fnmatch
 import re
 import subprocess
 from collections.abc import Iterator
@@ -18,8 +17,8 @@ SYSTEM_UNWINDER = "libgcc_s.so.1"
 #: One function from each of the two object files in which zig would add its own unwinder.
 _UNWINDER_SAMPLES = ("_Unwind_GetIPInfo", "_Unwind_GetLanguageSpecificData")
 
-_EXTENSION = "zlayer_native/_native.abi3.so"
-_PROGRAMS = (_EXTENSION, "zlayer_native/_bin/zlayer-guard")
+_EXTENSION = "zlayer_native/_native.abi3*.so"  # The suffix can name the platform.
+_GUARD = "zlayer_native/_bin/zlayer-guard"
 _FILES = (
     *(r"\.dist-info/licenses/LICENSE", r"\.dist-info/sboms/.+\.json", "_bin/crate-licenses.txt"),
     *(r"api/ui/static/index\.html", r"api/ui/static/vendor/preact\.LICENSE", "_bin/commit"),
@@ -35,7 +34,7 @@ def problems_of(wheel: Path, processor: str, tag: str) -> Iterator[str]:
         processor: `x86_64` or `aarch64`.
         tag: `manylinux_2_17` or another of that form: the oldest libc that it runs with.
     """
-    wanted_tag = f"cp311-abi3-{tag}_{processor}"
+    wanted_tag = f"cp315-abi3-{tag}_{processor}"
     if wanted_tag not in map(str, parse_wheel_filename(wheel.name)[3]):
         yield f"its name lacks the tag {wanted_tag}"
     with ZipFile(wheel) as archive:
@@ -43,7 +42,8 @@ def problems_of(wheel: Path, processor: str, tag: str) -> Iterator[str]:
         for wanted in _FILES:
             if not any(re.search(rf"{wanted}$", name) for name in names):
                 yield f"has no {wanted}"
-        for name in _PROGRAMS:
+        extension = next(iter(fnmatch.filter(names, _EXTENSION)), _EXTENSION)
+        for name in (extension, _GUARD):
             if name not in names:
                 yield f"{name} is missing"
                 continue
@@ -54,12 +54,12 @@ def problems_of(wheel: Path, processor: str, tag: str) -> Iterator[str]:
                 yield f"{name} can't be executed"
             for problem in _problems_of_program(archive.read(name), processor, tag):
                 yield f"{name}: {problem}"
-        has_glibc_extension = tag.startswith("manylinux") and _EXTENSION in names
-        if has_glibc_extension and not _uses_system_unwinder(archive.read(_EXTENSION)):
-            yield f"{_EXTENSION} has its own unwinder: a daemon thread would crash at exit"
-    # What the stable ABI of 3.11 lacks; pyo3 alone can't know of it.
+        has_glibc_extension = tag.startswith("manylinux") and extension in names
+        if has_glibc_extension and not _uses_system_unwinder(archive.read(extension)):
+            yield f"{extension} has its own unwinder: a daemon thread would crash at exit"
+    # What the stable ABI of 3.15 lacks; pyo3 alone can't know of it.
     audit = subprocess.run(
-        ["abi3audit", "--strict", "--assume-minimum-abi3", "3.11", wheel],
+        ["abi3audit", "--strict", "--assume-minimum-abi3", "3.15", wheel],
         capture_output=True, text=True, check=False,
     )  # fmt: skip
     if audit.returncode:

@@ -8,8 +8,6 @@ and they run on an older glibc than its own. Everything stays below target/ unti
 The wheels for macOS and Windows have the client alone, and need neither.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import shutil
@@ -98,8 +96,7 @@ def _unpacked_sdist() -> Path:
     with contextlib.chdir(_ROOT):  # Where a backend is called.
         sdist = work / "sdist" / build_sdist(str(work / "sdist"))
     with tarfile.open(sdist) as archive:
-        archive.extraction_filter = getattr(tarfile, "data_filter", None)  # Since Python 3.11.4.
-        archive.extractall(work / "source")  # noqa: S202 - it was built just now
+        archive.extractall(work / "source", filter="data")
     (source,) = (work / "source").iterdir()
     # An sdist has one old time for all files. With the checkout's, cargo builds what has changed.
     for path in source.rglob("*"):

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Install conda-forge's Python for Windows into target/wine, and write target/wine/wine, which runs a program under Wine.
 #
-#   tools/wine_python.sh 3.11
+#   tools/wine_python.sh 3.15
 #   target/wine/wine python -c 'import sys; print(sys.platform)'
 #
 # That Python finds packages in target/wine/packages. It needs Wine (tools/system_packages.sh wine), and micromamba or conda.

@@ -3,8 +3,6 @@
 It works in the current folder, with the cluster that the variables name, which has a worker.
 """
 
-from __future__ import annotations
-
 import json
 import socket
 import subprocess
@@ -78,7 +76,7 @@ def administer() -> None:
     saved, notes = zlayerd("raft", "snapshot", "save", "backup.zlb", "-o", "json")
     assert json.loads(saved)["nodes"] == 1
     assert "does not contain the data of 1 volume (web.0.data)" in notes
-    assert "exported to" in zlayerd("volume", "export", "web.0.data", "--file", "data.tar")[1]
+    assert "exported to" in zlayerd("volume", "export", "web.0.data", "--live", "-f", "data.tar")[1]
     zlayerd("api-token", "create", "ada", "--scope", "read", "--out", "ada.token")
     link = zlayerd("ui", "--no-open")[0].decode()
     zlayerd("context", "add", "lab", link.partition("/ui/")[0], "--token-file", "ada.token")
@@ -98,8 +96,6 @@ def program() -> None:
         assert "selector" in refusal(zl.ConfigError, lambda: cluster.nodes("a in ("))
         cluster.values.put("key", BYTES)
         assert cluster.values.get("key").value == BYTES
-    for name in ("Cluster", "Worker"):
-        assert f"{name}` needs Linux" in refusal(ImportError, lambda name=name: getattr(zl, name))
 
 
 def refusal(kind: type[Exception], call) -> str:

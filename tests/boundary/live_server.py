@@ -4,8 +4,6 @@ In a process of its own, because grpc.aio wants one event loop a process, and be
 holds the GIL must not hold the server's.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json
@@ -20,12 +18,12 @@ from typing import Any
 from tests.boundary.real_core import TTL, create_token, server_options
 from tests.harness import eventually, ordered
 from zlayer_native._bridge.server import Server
+from zlayer_native.identity.authority import Authority
+from zlayer_native.identity.claims import SignedClaims
+from zlayer_native.node.admission.control_state import CoreControlState
+from zlayer_native.node.admission.serve import serve
+from zlayer_native.node.admission.service import EnrollmentPolicy, EnrollmentService, LeaseTerms
 from zlayer_native.node.daemon import logs
-from zlayer_native.node.enroll.control_state import CoreControlState
-from zlayer_native.node.enroll.serve import serve
-from zlayer_native.node.enroll.service import EnrollmentPolicy, EnrollmentService, LeaseTerms
-from zlayer_native.node.identity.authority import Authority
-from zlayer_native.node.identity.claims import SignedClaims
 
 START_SECS = 60.0
 

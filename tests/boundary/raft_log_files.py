@@ -1,7 +1,5 @@
 """Helpers for tests of a `RaftLog`'s files."""
 
-from __future__ import annotations
-
 import contextlib
 import resource
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Makes random calls on a `RaftLog` while another file fills its disk, and compares with a list."""
 
-from __future__ import annotations
-
 import contextlib
 import random
 import shutil

@@ -3,8 +3,6 @@
 It forks, so it needs a process without threads.
 """
 
-from __future__ import annotations
-
 import itertools
 import os
 import random

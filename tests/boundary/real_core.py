@@ -1,7 +1,5 @@
 """The built core with a real authority, on loopback and below one folder."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools
@@ -15,10 +13,10 @@ from typing import Any
 from zlayer_native._bridge.documents import parse
 from zlayer_native._bridge.levels import feature_levels
 from zlayer_native._bridge.server import Server
-from zlayer_native.node.identity.authority import Authority
-from zlayer_native.node.identity.claims import SignedClaims
-from zlayer_native.node.identity.keys import key_hash, key_pem, new_key
-from zlayer_native.node.identity.profiles import new_serial, pem
+from zlayer_native.identity.authority import Authority
+from zlayer_native.identity.claims import SignedClaims
+from zlayer_native.identity.keys import key_hash, key_pem, new_key
+from zlayer_native.identity.profiles import new_serial, pem
 
 TTL = {
     "min_ttl_secs": 10,

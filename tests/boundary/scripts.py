@@ -1,7 +1,5 @@
 """Runs a short program in a Python process of its own: for what ends, forks or crashes one."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """Lease batches release the GIL: several threads renew at once, and other threads keep running."""
 
-from __future__ import annotations
-
 import sys
 import threading
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """An installation for macOS or Windows: no extension, and none of the packages for Linux alone."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess
@@ -33,7 +31,7 @@ sys.meta_path.insert(0, Absent())
 #: Imports the launcher's modules without the modules and names that only POSIX has.
 LAUNCHER_IMPORTS = """
 import importlib, os, pkgutil, signal, socket, subprocess, sys, tempfile
-from zlayer_native.client.slurm import launcher
+from zlayer_native.slurm import launcher
 sys.modules.update(dict.fromkeys(["fcntl", "grp", "pty", "pwd", "resource", "termios", "tty"]))
 on_windows = {"SIGABRT", "SIGFPE", "SIGILL", "SIGINT", "SIGSEGV", "SIGTERM"}
 for name in signal.Signals.__members__.keys() - on_windows:
@@ -57,6 +55,13 @@ def laptop(tmp_path: Path) -> dict[str, str]:
 def test_all_of_the_client_can_be_imported(laptop: dict[str, str]):
     as_on_windows = "import sys; sys.modules['fcntl'] = None"
     subprocess.run([sys.executable, "-c", as_on_windows + IMPORTS], env=laptop, check=True)
+
+
+@pytest.mark.parametrize("name", ["Cluster", "Worker", "Client", "blocking.Cluster"])
+def test_a_name_that_needs_linux_says_so(laptop: dict[str, str], name: str):
+    code = f"import sys; sys.platform = 'darwin'; import zlayer_native; zlayer_native.{name}"
+    ended = subprocess.run([sys.executable, "-c", code], env=laptop, capture_output=True, text=True)
+    assert f"ImportError: `zlayer_native.{name}` needs Linux" in ended.stderr
 
 
 def test_the_launcher_can_be_imported_without_posix(laptop: dict[str, str]):

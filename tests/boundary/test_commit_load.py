@@ -1,7 +1,5 @@
 """Commits driven from Rust on a running server's own log."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os
@@ -15,7 +13,7 @@ import pytest
 from tests.boundary.real_core import server_options
 from zlayer_native._native import ServerNode
 from zlayer_native.errors import LoadError
-from zlayer_native.node.identity.authority import Authority
+from zlayer_native.identity.authority import Authority
 
 #: Seconds of a load. The next is tried if a busy disk has let too few commits through.
 SPANS = (0.2, 2, 20)

@@ -1,7 +1,5 @@
 """Core log events reach `logging` once enabled, also with a busy event loop and at exit."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys
@@ -55,7 +53,7 @@ before = time.time()
 log_test_event("hello", 7)
 assert lines.some.wait(20)
 (record,) = lines.records
-assert record.name == "zlayer_native.core.zlayer_node.test", record.name
+assert record.name == "zlayer_native.core.zlayer_net.test", record.name
 assert record.levelno == logging.INFO
 assert record.getMessage() == "hello value=7", record.getMessage()
 assert abs(record.created - before) < 20
@@ -70,8 +68,8 @@ logging.getLogger("zlayer_native").addHandler(lines)
 logging.getLogger("zlayer_native").setLevel("INFO")
 CASES = {
     "warning": 0,
-    "warning,zlayer_node=info": 1,
-    "info,zlayer_node::test=off": 1,
+    "warning,zlayer_net=info": 1,
+    "info,zlayer_net::test=off": 1,
     "info": 2,
 }
 for level, expected in CASES.items():
@@ -109,7 +107,7 @@ sys.exit(70)
     assert out == ""
     found = [json.loads(line) for line in err.splitlines()]
     assert [line["value"] for line in found] == [str(number) for number in range(100)]
-    assert {line["logger"] for line in found} == {"zlayer_native.core.zlayer_node.test"}
+    assert {line["logger"] for line in found} == {"zlayer_native.core.zlayer_net.test"}
     assert {line["level"] for line in found} == {"info"}
 
 

@@ -1,7 +1,5 @@
 """Errors cross processes and threads whole."""
 
-from __future__ import annotations
-
 import copy
 import inspect
 import pickle

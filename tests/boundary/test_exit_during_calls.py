@@ -1,7 +1,5 @@
 """The interpreter exits while a daemon thread runs Python code on behalf of a core class."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

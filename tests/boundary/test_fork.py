@@ -1,7 +1,5 @@
 """S26, fork: an inherited handle raises an error in the child and keeps working in the parent."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest
@@ -31,7 +29,6 @@ _PROGRAM = """
             "server.token": lambda: server.token("0" * 32),
             "server.token_node": lambda: server.token_node("0" * 32, "0" * 64),
             "server.node_count": lambda: server.node_count(),
-            "server.token_origin": lambda: server.token_origin("0" * 32),
             "server.token_nodes": lambda: server.token_nodes("0" * 32, 0, 10),
             "server.events": lambda: server.events(0, 10),
             "server.status": lambda: server.status(),
@@ -114,7 +111,7 @@ def test_s26_a_child_that_destroys_its_handles_exits_without_affecting_the_paren
         from pathlib import Path
         from tests.boundary.real_core import real_core, server_options
         from zlayer_native._native import ServerNode, WorkerSession
-        from zlayer_native.node.identity.authority import Authority
+        from zlayer_native.identity.authority import Authority
 
         root = Path(sys.argv[1])
 
@@ -201,7 +198,7 @@ def test_a_child_keeps_neither_the_log_nor_the_port_of_a_killed_parent(tmp_path:
         from tests.boundary.real_core import server_options
         import zlayer_native._bridge
         from zlayer_native._native import ServerNode
-        from zlayer_native.node.identity.authority import Authority
+        from zlayer_native.identity.authority import Authority
 
         root = Path(sys.argv[1])
         authority = Authority.open_or_create(root / "cluster")

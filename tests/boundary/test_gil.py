@@ -1,7 +1,5 @@
 """Holding the GIL for many TTLs on the server and on a worker delays no heartbeat."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 

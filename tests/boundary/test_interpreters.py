@@ -1,7 +1,5 @@
 """Interpreters beside the main one of a process, as mod_wsgi makes them."""
 
-from __future__ import annotations
-
 from tests.boundary.scripts import run_script
 
 IMPORT_TWICE = """

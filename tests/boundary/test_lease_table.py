@@ -1,7 +1,5 @@
 """The Python API of `LeaseTable`: values, errors, buffers, threads and fork."""
 
-from __future__ import annotations
-
 import array
 import ctypes
 import pickle

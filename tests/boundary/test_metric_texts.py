@@ -1,7 +1,5 @@
 """`/metrics` has a help text for each metric of the core."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from tests.boundary.real_core import real_core

@@ -1,7 +1,5 @@
 """An open log stays in the folder that it opened, whatever happens to its path."""
 
-from __future__ import annotations
-
 import pytest
 
 import zlayer_native as zl

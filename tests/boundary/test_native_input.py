@@ -1,7 +1,5 @@
 """S26: the native classes reject invalid commands, options and numbers with clear errors."""
 
-from __future__ import annotations
-
 import copy
 import json
 import math
@@ -18,7 +16,7 @@ from tests.boundary.real_core import server_options
 from zlayer_native import _native
 from zlayer_native._native import ServerNode, WorkerSession
 from zlayer_native.errors import CoreError, LoadError, ZLayerError
-from zlayer_native.node.identity.authority import Authority
+from zlayer_native.identity.authority import Authority
 
 GARBAGE = [
     b"",

@@ -1,7 +1,5 @@
 """Daemons on a system that refuses `pidfd_open`, as Linux before 5.3 and some sandboxes do."""
 
-from __future__ import annotations
-
 import errno
 import os
 import signal

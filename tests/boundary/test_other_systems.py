@@ -4,8 +4,6 @@ The workflow runs this file on macOS and Windows, and `programs/test_windows.py`
 needs no cluster, no extension and no fixture of `conftest.py`.
 """
 
-from __future__ import annotations
-
 import io
 import os
 import shutil

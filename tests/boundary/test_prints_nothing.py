@@ -1,15 +1,13 @@
 """A library prints nothing: neither an embedded cluster nor a worker, whatever they log."""
 
-from __future__ import annotations
-
 import json
 import secrets
 import subprocess
 import sys
 from pathlib import Path
 
-from zlayer_native.node.identity.authority import Authority
-from zlayer_native.node.identity.claims import SignedClaims
+from zlayer_native.identity.authority import Authority
+from zlayer_native.identity.claims import SignedClaims
 
 CLUSTER = """
 import sys

@@ -1,7 +1,5 @@
 """The Python API of `RaftLog`: comparison with a list, use from threads, and errors."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import contextlib

@@ -1,7 +1,5 @@
 """Backups of a `RaftLog`, and opening one read-only."""
 
-from __future__ import annotations
-
 import contextlib
 import shutil
 import threading

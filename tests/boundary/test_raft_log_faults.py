@@ -1,7 +1,5 @@
 """`RaftLog` through kills, and on a disk whose syncs are slow or fail."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import textwrap

@@ -1,7 +1,5 @@
 """Detecting damage to a closed `RaftLog`, and repairing it."""
 
-from __future__ import annotations
-
 import os
 import random
 import shutil

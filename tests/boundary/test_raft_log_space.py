@@ -1,7 +1,5 @@
 """The disk space and the memory of a `RaftLog`, and its behaviour on a full disk."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import textwrap

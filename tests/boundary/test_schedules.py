@@ -1,7 +1,5 @@
 """The instants of schedules, against `cronsim`, which follows Debian's cron."""
 
-from __future__ import annotations
-
 import itertools
 import random
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Selectors of labels, as the core reads them for Python."""
 
-from __future__ import annotations
-
 import pickle
 
 import pytest

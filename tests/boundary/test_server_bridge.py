@@ -1,7 +1,5 @@
 """`Server` gives each of many concurrent commands exactly one response, its own."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import json
@@ -19,7 +17,7 @@ from tests.boundary.real_core import create_token, real_core, redeem, server_opt
 from tests.patience import PATIENCE
 from zlayer_native._bridge.server import Server
 from zlayer_native.errors import CoreError, CoreStopped, Overloaded, TokenNotFound
-from zlayer_native.node.identity.authority import Authority
+from zlayer_native.identity.authority import Authority
 
 LOOPS = [asyncio.new_event_loop, uvloop.new_event_loop]
 

@@ -1,7 +1,5 @@
 """What a running `zlayerd server` has imported, and when."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import time
@@ -15,7 +13,7 @@ WITHIN = 60
 #: Libraries that a server on loopback does without until somebody asks for them.
 UNUSED = {"grpc_reflection.v1alpha", "prometheus_client", "psutil"}
 #: What only a join would import.
-UNUSED |= {"zlayer_native.node.enroll.client"}
+UNUSED |= {"zlayer_native.enrollment.client"}
 
 
 def imported(log: Path) -> set[str]:
@@ -50,7 +48,7 @@ def test_a_library_is_imported_at_its_first_use_and_no_own_module_is(tmp_path: P
             later = imported(log) - at_start
         finally:
             server.kill()
-    assert "zlayer_native.node.enroll.serve" in at_start
+    assert "zlayer_native.node.admission.serve" in at_start
     assert not at_start & UNUSED
     assert "prometheus_client" in later
     assert not {name for name in later if name.startswith("zlayer_native")}

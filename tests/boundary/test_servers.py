@@ -1,7 +1,5 @@
 """Several servers through the native module, with certificates as the authority issues them."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import AsyncIterator
@@ -13,7 +11,7 @@ import pytest
 from tests.boundary.real_core import create_token, redeem, server_options
 from zlayer_native._native import ServerNode, inspect_backup, restore_backup
 from zlayer_native.errors import CoreError
-from zlayer_native.node.identity.authority import Authority
+from zlayer_native.identity.authority import Authority
 
 Answer = tuple[dict[str, Any] | None, dict[str, Any] | None]
 

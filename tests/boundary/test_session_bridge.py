@@ -1,7 +1,5 @@
 """`Session`: the events that it reports, and how it ends."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import os

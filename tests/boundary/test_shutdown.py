@@ -1,7 +1,5 @@
 """S26, the end of the interpreter: live handles hold up no process and crash none."""
 
-from __future__ import annotations
-
 import signal
 from pathlib import Path
 
@@ -18,7 +16,7 @@ _LIVE = """
     from zlayer_native._bridge.server import Server
     from zlayer_native._bridge.session import Session
     from zlayer_native.errors import CoreStopped
-    from zlayer_native.node.identity.authority import Authority
+    from zlayer_native.identity.authority import Authority
 
     root = Path(sys.argv[1])
     kept = []

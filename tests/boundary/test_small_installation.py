@@ -1,7 +1,5 @@
 """What `requirements/worker.txt` is enough for: the whole Python API, and workers."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """`Worker` against a real server: enrolment, renewal, shutdown, and unusual host processes."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os
@@ -23,7 +21,7 @@ from tests.harness import eventually
 from tests.patience import PATIENCE
 from zlayer_native._bridge.session import Session
 from zlayer_native.errors import EnrollmentError, IdentityError, WorkerRemoved, ZLayerError
-from zlayer_native.node.identity.store import IdentityStore
+from zlayer_native.identity.store import IdentityStore
 from zlayer_native.node.worker.state import Phase
 
 READY_SECS = 60

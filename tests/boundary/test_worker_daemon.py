@@ -1,7 +1,5 @@
 """`zlayerd worker` as a process: signals, exit codes, messages and systemd notifications."""
 
-from __future__ import annotations
-
 import json
 import signal
 import subprocess

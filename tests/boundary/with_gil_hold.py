@@ -4,8 +4,6 @@ Usage: with_gil_hold.py TRIGGER SECONDS ARGS...
 Once TRIGGER exists, makes TRIGGER.holding, holds the GIL for SECONDS, makes TRIGGER.done.
 """
 
-from __future__ import annotations
-
 import sys
 import threading
 import time

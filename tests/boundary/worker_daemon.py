@@ -1,7 +1,5 @@
 """Runs a worker as a process, with the test as its service manager."""
 
-from __future__ import annotations
-
 import socket
 import subprocess
 import sys

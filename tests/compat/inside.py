@@ -12,24 +12,10 @@ import os
 import sys
 import tempfile
 import traceback
-import warnings
 from typing import Any
-
-from tests.compat.surface.command_line import command_line
-from tests.compat.surface.python_names import python_names
 
 #: The entry point. Taken first: importing the module `cli.main` puts that in its place.
 _MAIN = importlib.import_module("zlayer_native.cli").main
-
-
-def names(modules: list[str], recorded: list[str]) -> list[str]:
-    """Returns the facts about Python names, verbs and flags."""
-    with warnings.catch_warnings(action="ignore", category=DeprecationWarning):
-        facts = [*python_names(modules, recorded), *command_line(hidden=bool(recorded))]
-    if not recorded and "cli config reference" not in facts:  # 2d6d296 can't list its settings.
-        keys = importlib.import_module("zlayer_native.config.keys").kinds()
-        facts += [f"setting {'.'.join(path)}" for path in keys]
-    return facts
 
 
 def zlayerd(args: list[str], env: dict[str, str]) -> tuple[int, str, str]:
@@ -61,4 +47,4 @@ if __name__ == "__main__":
     importlib.import_module("httpx").HTTPTransport()  # Loads what every verb would load again.
     for line in sys.stdin:
         request, *arguments = json.loads(line)
-        print(json.dumps({"names": names, "zlayerd": zlayerd}[request](*arguments)), flush=True)
+        print(json.dumps({"zlayerd": zlayerd}[request](*arguments)), flush=True)

@@ -1,7 +1,5 @@
 """Everyday commands work at each step of a rolling upgrade, from either release's command line."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import os

@@ -1,6 +1,4 @@
-"""Real clusters of a release and today's build. The first run builds the releases from git."""
-
-from __future__ import annotations
+"""Real clusters of the newest release and today's build. The first run builds it from git."""
 
 import contextlib
 import re
@@ -11,7 +9,7 @@ from typing import Any
 import psutil
 import pytest
 
-from tests.builds import RELEASES, TODAY, Build, last_release, release
+from tests.builds import RELEASE_LEVEL, TODAY, Build, last_release, release
 from tests.cluster.support import wall_clock, watched_services
 from tests.cluster.support.dns import DnsServers
 from tests.cluster.support.gated_services import GatedServices
@@ -25,17 +23,13 @@ from zlayer_native.replicas.guard_program import find_guard, is_run_by
 
 pytestmark = [pytest.mark.slow, pytest.mark.cluster, pytest.mark.timeout(3600)]
 
-#: Its servers can't be mixed with later ones, and do not serve later workers.
-FIRST = "2d6d296"
-LATER = [commit for commit in RELEASES if commit != FIRST]
-
 NODES = "/api/v1/cluster/nodes"
 QUICK_BEATS = {"heartbeat_min_ttl": 2, "heartbeat_grace": 30}
 
 
 def form(running: Servers, build: Build) -> Path:
     """Starts three servers of a build; returns a file with a token for workers."""
-    running.form(build.zlayerd, level=0)
+    running.form(build.zlayerd, level=RELEASE_LEVEL)
     made = running.leader().client.post("/api/v1/cluster/tokens", json={"uses": 2})
     assert made.is_success, made.text
     token = running.root / "join.token"
@@ -49,7 +43,6 @@ def beating(asked: Servers | OneServer | Cluster, name: str, worker: Process) ->
 
     def has_beaten() -> bool:
         assert worker.popen.poll() is None, worker.text()
-        # Each time: the early releases elect another leader when a busy machine stalls.
         server = asked.leader() if isinstance(asked, Servers) else asked
         seen.extend(n for n in server.get(NODES)["items"] if n["name"] == name and n["connected"])
         ages = [node["last_beat_ago_ms"] for node in seen[-2:]]
@@ -59,9 +52,8 @@ def beating(asked: Servers | OneServer | Cluster, name: str, worker: Process) ->
     return seen[-1]
 
 
-@pytest.mark.parametrize("commit", LATER)
-def test_a_rolling_upgrade_loses_no_write_and_keeps_the_replica(commit: str, tmp_path: Path):
-    old = release(commit)
+def test_a_rolling_upgrade_loses_no_write_and_keeps_the_replica(tmp_path: Path):
+    old = release(last_release())
     with contextlib.closing(Servers(tmp_path, **QUICK_BEATS)) as running:
         token = form(running, old)
         ports = ["--set", f"services.ports={free_ports_for_replicas()}"]
@@ -155,7 +147,7 @@ def test_servers_of_two_releases_have_equal_state_digests(tmp_path: Path):
 
 
 def test_updates_of_both_orders_go_on_through_the_servers_upgrade(tmp_path: Path):
-    old, log, gate = release("d1e3f06e"), tmp_path / "starts", tmp_path / "gate"
+    old, log, gate = release(last_release()), tmp_path / "starts", tmp_path / "gate"
     orders = {"settled": "start_first", "start-first": "start_first", "stop-first": "stop_first"}
     updated = ("start-first", "stop-first")
     with contextlib.closing(Cluster(tmp_path, config=QUICK_BEATS)) as cluster:
@@ -183,7 +175,7 @@ def test_updates_of_both_orders_go_on_through_the_servers_upgrade(tmp_path: Path
         def are_done(*names: str) -> bool:
             return all(cluster.get(f"/api/v1/services/{name}")["done_in_ms"] == 0 for name in names)
 
-        server = cluster.start_server(old.zlayerd, level=6)
+        server = cluster.start_server(old.zlayerd, level=RELEASE_LEVEL)
         worker = cluster.start_worker("a", cluster.token(), program=old.zlayerd)
         for name in orders:
             declare(name, log)
@@ -206,11 +198,11 @@ def test_updates_of_both_orders_go_on_through_the_servers_upgrade(tmp_path: Path
         assert len(starts()) == 10, "a replica was started twice"
 
 
-def test_an_update_a_drain_and_a_rollback_of_0_5_0_are_finished(tmp_path: Path):
-    old = release("f03197cd")
+def test_an_update_a_drain_and_a_rollback_of_the_release_are_finished(tmp_path: Path):
+    old = release(last_release())
     stop_first = {"replicas": 2, "update": {"order": "stop_first"}}
     with contextlib.closing(Cluster(tmp_path, config=QUICK_BEATS)) as cluster:
-        server = cluster.start_server(old.zlayerd, level=8)
+        server = cluster.start_server(old.zlayerd, level=RELEASE_LEVEL)
         services = GatedServices(cluster)
         cluster.start_worker("a", cluster.token(), program=old.zlayerd)
         services.declare("drained", **stop_first)
@@ -251,30 +243,8 @@ def test_an_update_a_drain_and_a_rollback_of_0_5_0_are_finished(tmp_path: Path):
             assert services.starts(name) == starts
 
 
-def test_a_follower_of_a_released_leader_says_that_jobs_need_the_next_level(tmp_path: Path):
-    with contextlib.closing(Servers(tmp_path, **QUICK_BEATS)) as running:
-        running.form(release("274068e").zlayerd, level=0)
-        follower = next(server for server in running.all if server is not running.leader())
-        assert follower.process.terminate() == 0
-        running.restart(follower)
-
-        def is_refused() -> bool:
-            # On a busy machine, an election can make the upgraded server the leader again.
-            running.lead(running.others(follower)[0])
-            return "needs feature level" in follower.client.get("/api/v1/jobs").text
-
-        eventually(is_refused, within=PATIENCE, what="the refusal")
-        # It does not ask that leader for jobs, and does not wait for a leader that is gone.
-        check_monitoring(follower)
-        assert follower.client.get("/api/v1/dashboard/jobs").json()["items"] == []
-        for server in running.others(follower):
-            assert server.process.terminate() == 0
-        eventually(lambda: follower.status()["leader"] is None, within=PATIENCE, what="no leader")
-        check_monitoring(follower)
-
-
 def test_endpoints_reach_every_server_whichever_release_leads(tmp_path: Path):
-    old = release("d1e3f06e")
+    old = release(last_release())
     with contextlib.closing(DnsServers(tmp_path, **QUICK_BEATS)) as running:
         token = form(running, old)
         ports = ["--set", f"services.ports={free_ports_for_replicas()}"]
@@ -291,43 +261,13 @@ def test_endpoints_reach_every_server_whichever_release_leads(tmp_path: Path):
                 watched_services.check_views(running, server, names)
 
 
-def check_monitoring(server: OneServer) -> None:
-    """Check that the metrics and the dashboard answer."""
-    views = ("summary", "nodes", "jobs", "events", "history", "map")
-    for path in ("/metrics", *(f"/api/v1/dashboard/{view}" for view in views)):
-        answer = server.client.get(path)
-        assert answer.status_code == 200, f"{path}: {answer.text}"
-
-
-def test_servers_of_the_first_release_are_upgraded_all_at_once(tmp_path: Path):
-    old = release(FIRST)
-    with contextlib.closing(Servers(tmp_path, **QUICK_BEATS)) as running:
-        token = form(running, old)
-        worker = running.start_worker("a", token, program=old.zlayerd)
-        node = beating(running, "a", worker)
-        with WriteLoad(running, writers=2, pause=0.1) as load:
-            load.ledger.wait_count(20, within=PATIENCE)
-        for server in running.all:
-            assert server.process.terminate() == 0
-        for server in running.all:
-            running.start(server)
-        for server in running.all:
-            server.wait_answering(PATIENCE)
-        # The old worker comes back by itself, and the old token admits a new one.
-        assert beating(running, "a", worker)["id"] == node["id"]
-        beating(running, "b", running.start_worker("b", token))
-        check_trails([Trail(server) for server in running.all], load.ledger)
-
-
-@pytest.mark.parametrize(
-    ("of_worker", "of_server"),
-    [*((commit, "today") for commit in RELEASES), *(("today", commit) for commit in LATER)],
-)
-def test_a_worker_enrols_beats_and_renews(of_worker: str, of_server: str, tmp_path: Path):
-    workers, servers = (TODAY if of == "today" else release(of) for of in (of_worker, of_server))
+@pytest.mark.parametrize("released", ["worker", "server"])
+def test_a_worker_enrols_beats_and_renews(released: str, tmp_path: Path):
+    old = release(last_release())
+    workers, servers = (old, TODAY) if released == "worker" else (TODAY, old)
     clock = wall_clock.WallClock(wall_clock.build(tmp_path), tmp_path / "clock")
     with contextlib.closing(Cluster(tmp_path, config=QUICK_BEATS)) as cluster:
-        cluster.start_server(servers.zlayerd, level=0)
+        cluster.start_server(servers.zlayerd, level=RELEASE_LEVEL)
         worker = cluster.start_worker("a", cluster.token(), program=workers.zlayerd)
         enrolled = beating(cluster, "a", worker)
         assert worker.terminate() == 0
@@ -342,38 +282,21 @@ def test_a_worker_enrols_beats_and_renews(of_worker: str, of_server: str, tmp_pa
 def test_a_released_worker_gets_no_service_with_later_keys_until_its_upgrade(tmp_path: Path):
     with contextlib.closing(Cluster(tmp_path, config=QUICK_BEATS)) as cluster:
         cluster.start_server(TODAY.zlayerd)
-        worker = cluster.start_worker("old", cluster.token(), program=release("274068e").zlayerd)
-        plain = {"exec": ["sleep", "1000"], "ports": {"http": "auto"}}
-        probed = plain | {"health": {"https": "/"}}
-        for name, service in (("plain", plain), ("probed", probed)):
+        old = release(last_release())
+        worker = cluster.start_worker("old", cluster.token(), program=old.zlayerd)
+        plain = {"exec": ["sleep", "1000"]}
+        strict = plain | {"env": {"OPTIONAL": "${UNSET:-}"}}
+        for name, service in (("plain", plain), ("strict", strict)):
             cluster.client.put(f"/api/v1/services/{name}", json=service).raise_for_status()
 
         def nodes_of(name: str) -> list[str]:
             return [one["node_name"] for one in cluster.get(f"/api/v1/services/{name}")["replicas"]]
 
         eventually(lambda: nodes_of("plain") == ["old"], within=PATIENCE, what=worker.text)
-        why = cluster.cli("service", "ps", "probed", "--why")
-        assert "worker too old: wants feature level 4, has 3" in why
-        assert nodes_of("probed") == []
+        why = cluster.cli("service", "ps", "strict", "--why")
+        assert "worker too old: wants feature level 10, has 9" in why
+        assert nodes_of("strict") == []
 
         worker.kill()
         worker = cluster.start_worker("old", None)
-        eventually(lambda: nodes_of("probed") == ["old"], within=PATIENCE, what=worker.text)
-
-
-def test_a_released_worker_never_runs_a_private_service_in_its_own_network(tmp_path: Path):
-    with contextlib.closing(Cluster(tmp_path, config=QUICK_BEATS)) as cluster:
-        cluster.start_server(TODAY.zlayerd)
-        worker = cluster.start_worker("old", cluster.token(), program=release("d1e3f06e").zlayerd)
-        path, service = "/api/v1/services/db", {"exec": ["sleep", "1000"]}
-
-        def replicas() -> list[tuple[int, str]]:
-            return [(item["version"], item["state"]) for item in cluster.get(path)["replicas"]]
-
-        cluster.client.put(path, json=service).raise_for_status()
-        eventually(lambda: replicas() == [(1, "healthy")], within=PATIENCE, what=worker.text)
-        private = service | {"sandbox": True, "network": "shop"}
-        cluster.client.put(path, json=private).raise_for_status()
-        why = cluster.cli("service", "ps", "db", "--why")
-        assert "worker too old: wants feature level 7, has 6" in why
-        assert replicas() == [(1, "healthy")]
+        eventually(lambda: nodes_of("strict") == ["old"], within=PATIENCE, what=worker.text)

@@ -4,25 +4,22 @@ The core's tests hold the other half: each golden spec has the level of its file
 level gets no further keys.
 """
 
-from __future__ import annotations
-
 import json
+import lzma
 import typing
 from collections.abc import Iterator
 from typing import Any
 
 from pydantic import BaseModel
 
-from tests.builds import RECORDED, RELEASES, ROOT
-from tests.compat.record import SURFACE
-from tests.compat.surface import facts
+from tests.builds import RECORDED, ROOT
 from zlayer_native.model.services import declaration_of, to_spec
 from zlayer_native.model.services.declaration import Service
 
 LEVELS = ROOT / "rust/zlayer-core/src/feature_level"
-#: Keys that the client, or the server which takes the request, acts on. They reach no spec, so they
-#: have no level.
-OF_THE_REQUEST = {".pull", ".image_build"}
+#: Keys that the client, or the server which takes the request, acts on. They reach no field of the
+#: spec, so they have no level.
+OF_THE_REQUEST = {".pull", ".image_build", ".allow_plaintext"}
 
 
 def keys(annotation: Any, above: str = "") -> Iterator[str]:
@@ -56,7 +53,8 @@ def shown(files: str) -> set[tuple[str, str]]:
 
 
 def without_a_level(model: type[BaseModel]) -> list[str]:
-    recorded = set().union(*(facts.read(RECORDED / release / SURFACE) for release in RELEASES))
+    surfaces = (path.read_bytes() for path in RECORDED.glob("*/surface.txt.xz"))
+    recorded = {fact for data in surfaces for fact in lzma.decompress(data).decode().splitlines()}
     released = {fact.replace("[]", "").replace(".*", "") for fact in recorded}
     later = {key for key, _ in shown("specs-level-*.jsonl") - shown("specs-level-2.jsonl")}
     # The parts of a new key have its level.

@@ -1,7 +1,5 @@
 """Today's build opens a copy of what each release stored, and finds what was written."""
 
-from __future__ import annotations
-
 import json
 import os
 import platform
@@ -24,6 +22,9 @@ from tests.compat.stored.write import BEFORE_0_4, unpack
 from tests.harness import eventually, placeable
 from tests.patience import LONG_PATIENCE
 from tests.requirements import require
+from zlayer_native._bridge.levels import feature_levels
+from zlayer_native.errors import TokenInvalid
+from zlayer_native.identity.authority import Authority
 from zlayer_native.node.config import load_config, render
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(300)]
@@ -82,6 +83,11 @@ def test_servers_have_their_state_from_a_snapshot_and_the_entries_after_it(opene
             opened.check_values(name, written)
             lock = {"holder": "0123456789abcdef" * 2, "ttl_ms": 5_000}
             assert opened.site.send(name, "POST", f"locks/{name}", lock)["fence"] > written["fence"]
+
+
+def test_servers_serve_only_at_a_level_that_this_version_runs(opened: Opened) -> None:
+    for name in opened.written["servers"]:
+        assert opened.site.get(name, "raft/feature-level")["level"] >= feature_levels()[0]
 
 
 def test_work_and_tokens_are_in_their_projects_and_older_ones_in_default(opened: Opened) -> None:
@@ -175,7 +181,12 @@ def check_team(opened: Opened) -> None:
         assert team.IN_THE_IMAGE in team.read_image(running, written["image"], "reader")
 
 
-def test_an_unused_join_token_admits(opened: Opened) -> None:
+def test_an_unused_join_token_admits(opened: Opened, release: str) -> None:
+    if release == "2d6d296":  # Its tokens had no secret, and expired within a day.
+        line = (opened.site.root / "unused.token").read_text().strip()
+        with pytest.raises(TokenInvalid):
+            Authority.open(opened.site.root / "first/cluster").token_signer.verify(line, 0)
+        return
     node = opened.site.start_worker("newcomer", "--token-file", "unused.token")
     state = opened.written["servers"]["first"]["state"]
     assert state[f"cluster/tokens {node['token_jti']} name"] == "unused"

@@ -3,8 +3,6 @@
 Section names are those of docs/protocol.md.
 """
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import json

@@ -1,7 +1,5 @@
 """One real server for all tests of the client."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

@@ -1,7 +1,5 @@
 """What the tests of the client share: its nodes, sessions, and what the cluster says of them."""
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 from collections.abc import AsyncIterator

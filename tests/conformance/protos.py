@@ -1,7 +1,5 @@
 """The messages of `zlayer.cluster.v1`, compiled from the protos into a pool of their own."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from functools import cache

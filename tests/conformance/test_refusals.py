@@ -1,7 +1,5 @@
 """What a client is refused by docs/protocol.md, against a real server."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import AsyncExitStack
 from dataclasses import replace

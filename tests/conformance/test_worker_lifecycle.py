@@ -1,7 +1,5 @@
 """A worker's life by docs/protocol.md, against a real server."""
 
-from __future__ import annotations
-
 import ast
 import asyncio
 import secrets

@@ -6,8 +6,6 @@ of every document that the core shows, `names.json` every stable name. `placemen
 random fleets with what is granted on them.
 """
 
-from __future__ import annotations
-
 import json
 import time
 from pathlib import Path

@@ -5,18 +5,16 @@ for a release that changes one of the formats. A set that is there is never chan
 those of a test's CA.
 """
 
-from __future__ import annotations
-
 import shutil
 import sys
 from pathlib import Path
 
 from zlayer_native.api.security.auth import ApiToken, ApiTokens, Scope
-from zlayer_native.node.identity import profiles
-from zlayer_native.node.identity.authority import Authority
-from zlayer_native.node.identity.claims import SignedClaims
-from zlayer_native.node.identity.keys import key_pem, new_key
-from zlayer_native.node.identity.store import Identity, IdentityStore
+from zlayer_native.identity import profiles
+from zlayer_native.identity.authority import Authority
+from zlayer_native.identity.claims import SignedClaims
+from zlayer_native.identity.keys import key_pem, new_key
+from zlayer_native.identity.store import Identity, IdentityStore
 
 FOLDER = Path(__file__).with_name("golden") / "files"
 

@@ -1,12 +1,10 @@
 """Reads the statuses of refusals from the Rust source."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from zlayer_native import errors
-from zlayer_native.node.enroll.retry import ClockSkew
-from zlayer_native.node.enroll.rpc_status import IdentityCopied, RateLimited, RpcStatus, status_for
+from zlayer_native.enrollment.retry import ClockSkew
+from zlayer_native.enrollment.rpc_status import IdentityCopied, RateLimited, RpcStatus, status_for
 
 REFUSAL = Path(__file__).parents[2] / "rust" / "zlayer-net" / "src" / "refusal.rs"
 

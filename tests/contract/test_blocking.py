@@ -1,7 +1,5 @@
 """The blocking API behaves like the asynchronous API."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import threading

@@ -1,7 +1,5 @@
 """Any thread can stop a blocking watch or candidate."""
 
-from __future__ import annotations
-
 import signal
 import threading
 from collections.abc import Iterator

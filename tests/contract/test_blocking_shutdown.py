@@ -1,7 +1,5 @@
 """How an embedded cluster ends: by Ctrl-C while it opens, and in a forked child."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys
@@ -35,7 +33,7 @@ def run(body: str, folder: Path) -> str:
 
 def run_quietly(body: str, folder: Path) -> str:
     """As `run`, without Python's development mode; returns what is on standard error."""
-    # Python 3.12 and newer advise against any fork of a process with threads.
+    # Python advises against any fork of a process with threads.
     return _run(body, folder, "-W", "ignore:This process:DeprecationWarning").stderr
 
 
@@ -53,7 +51,7 @@ def _run(body: str, folder: Path, *options: str) -> subprocess.CompletedProcess[
     return done
 
 
-def test_a_forked_child_is_refused_at_once_and_ends(tmp_path: Path) -> None:
+def test_a_forked_child_uses_the_cluster_and_ends(tmp_path: Path) -> None:
     body = """
 with blocking.Cluster.open(config) as cluster:
     cluster.wait_ready(30)
@@ -61,18 +59,8 @@ with blocking.Cluster.open(config) as cluster:
         pid = os.fork()
         if pid == 0:
             signal.alarm(20)
-            for call in (
-                lambda: cluster.values.get("a"),
-                lambda: cluster.nodes(),
-                lambda: cluster.is_leader(),
-                lambda: cluster.lock("b").__enter__(),
-            ):
-                try:
-                    call()
-                except ForkedProcess as error:
-                    assert str(os.getppid()) in str(error) and str(os.getpid()) in str(error)
-                else:
-                    os._exit(1)
+            assert cluster.values.get("a") is None and cluster.is_leader()
+            assert cluster.lock("b").acquire() and cluster.lock("a").locked()
             sys.exit(0)  # Leaves the blocks.
         code = os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])
         assert code == 0, code
@@ -230,7 +218,7 @@ with blocking.Cluster.open(config) as cluster:
                 try:
                     look()
                 except ForkedProcess as error:
-                    assert "pass its `fence`" in str(error) or "open a cluster" in str(error)
+                    assert "pass its `fence`" in str(error) or "stay with the parent" in str(error)
                 else:
                     os._exit(1)
             for found in (lock, cluster, cluster.values):

@@ -1,7 +1,5 @@
 """The behaviour of `Cluster` that all modes share; each test runs in each mode."""
 
-from __future__ import annotations
-
 import asyncio
 import pickle
 from collections.abc import AsyncIterator
@@ -135,7 +133,7 @@ async def test_values_are_compared_and_swapped(voting: list[Cluster]) -> None:
     assert await last.get("config/a") is None
     assert await first.delete("config/a") == 0
     with pytest.raises(InvalidRequest, match="key"):
-        await first.put("a b", "x")
+        await first.put("a\nb", "x")
 
 
 async def test_swaps_that_race_have_one_winner(voting: list[Cluster]) -> None:

@@ -1,7 +1,5 @@
 """One sequence of commands has the same outcomes in the real core and in the fake state."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections import Counter
@@ -16,16 +14,16 @@ from cryptography import x509
 from tests.boundary.real_core import RealCore, create_token, real_core
 from tests.contract.golden import filled, load, mismatch
 from tests.unit.api.api import NODES, TOKENS, running_api
-from tests.unit.node.enroll.in_memory_state import InMemoryState
+from tests.unit.node.admission.in_memory_state import InMemoryState
 from zlayer_native.errors import REFUSALS, LimitReached, Refused
-from zlayer_native.node.enroll.admission import Admission, WorkerJoinRequest
-from zlayer_native.node.enroll.control_state import CoreControlState
-from zlayer_native.node.enroll.node_proof import NodeProofs
-from zlayer_native.node.enroll.renewal import CertificateRenewer, RenewalRequest
-from zlayer_native.node.enroll.token_validator import TokenValidator
-from zlayer_native.node.identity import proof
-from zlayer_native.node.identity.csr import new_csr
-from zlayer_native.node.identity.keys import new_key
+from zlayer_native.identity import proof
+from zlayer_native.identity.csr import new_csr
+from zlayer_native.identity.keys import new_key
+from zlayer_native.node.admission.admission import Admission, WorkerJoinRequest
+from zlayer_native.node.admission.control_state import CoreControlState
+from zlayer_native.node.admission.node_proof import NodeProofs
+from zlayer_native.node.admission.renewal import CertificateRenewer, RenewalRequest
+from zlayer_native.node.admission.token_validator import TokenValidator
 
 STORY = load("commands")
 Propose = Callable[[dict[str, Any]], Awaitable[dict[str, Any]]]
@@ -88,6 +86,7 @@ def test_the_story_has_every_command_and_nearly_every_refusal() -> None:
     elsewhere = {"limit_reached", "feature_level_too_low", "feature_level_held", "service_busy"}
     elsewhere |= {"not_granted", "not_assigned", "not_owner", "superseded"}
     elsewhere |= {"volume_in_use"}  # It takes a replica: see the core's `job_tests/volumes.rs`.
+    elsewhere |= {"not_a_counter", "counter_overflow"}  # See `test_expiry_and_counters.py`.
     assert told == set(names["refusals"]) - elsewhere
 
 

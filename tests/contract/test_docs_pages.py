@@ -3,8 +3,6 @@
 `make docs` checks the same, with anchors and references, when it builds the site.
 """
 
-from __future__ import annotations
-
 import ast
 import json
 import re

@@ -1,7 +1,5 @@
 """A `Cluster` administers itself in every mode, and leaves the program that embeds it alone."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

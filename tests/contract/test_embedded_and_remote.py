@@ -4,8 +4,6 @@ One cluster of mode `raft` serves all tests. Its node 1 is a daemon, which `conn
 2 is a `Cluster` in this process. Both run replicas.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json
@@ -386,7 +384,7 @@ async def test_inside_a_replica(
 
 
 async def test_usage_of_each_replica(cluster: zl.Connection) -> None:
-    used = await cluster.usage("shout")
+    used = await cluster.top("shout")
     assert [(one.name, one.detail) for one in used] == [("shout.0", ""), ("shout.1", "")]
     assert {one.node for one in used} == {"one", "two"}
     assert all(one.memory_bytes > 1 << 20 and one.cpu >= 0 for one in used)
@@ -454,8 +452,8 @@ REFUSED: dict[str, tuple[type[Exception], Call]] = {
     "large secret": (errors.InvalidRequest, lambda c: c.secrets.put("none", bytes(70_000))),
     "secret's name": (errors.InvalidRequest, lambda c: c.secrets.put("no/such name", "x")),
     "empty key": (errors.InvalidRequest, lambda c: c.values.put("", "x")),
-    "bad key": (errors.InvalidRequest, lambda c: c.values.put("\N{SNOWMAN}", "x")),
-    "large value": (errors.InvalidRequest, lambda c: c.values.put("none", bytes(70_000))),
+    "bad key": (errors.InvalidRequest, lambda c: c.values.put("\n", "x")),
+    "large value": (errors.InvalidRequest, lambda c: c.values.put("none", bytes(600_000))),
     "huge value": (errors.InvalidRequest, lambda c: c.values.put("none", bytes(3_000_000))),
     "many writes": (
         errors.InvalidRequest,
@@ -473,7 +471,7 @@ REFUSED: dict[str, tuple[type[Exception], Call]] = {
     "exec slot": (errors.Refused, lambda c: c.exec("shout.7", ["true"])),
     "cp": (errors.Refused, lambda c: c.cp("shout:none", "unused")),
     "port": (errors.Refused, lambda c: c.port_forward("shout", "none")),
-    "usage": (errors.ServiceNotFound, lambda c: c.usage("none")),
+    "usage": (errors.ServiceNotFound, lambda c: c.top("none")),
 }
 
 
@@ -575,6 +573,6 @@ async def test_a_closed_connection_rejects_calls_and_ends_its_streams(ways: Ways
     ends = await asyncio.wait_for(waiting, PATIENCE)
     assert [type(end) for end in ends] == [list, errors.Closed, list, list, errors.Closed]
     assert "closed" in repr(cluster)
-    for call in (*READS.values(), lambda c: c.values.get("closing"), lambda c: c.usage()):
+    for call in (*READS.values(), lambda c: c.values.get("closing"), lambda c: c.top()):
         with pytest.raises(errors.Closed):
             await call(cluster)

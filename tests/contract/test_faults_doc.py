@@ -1,7 +1,5 @@
 """tests/faults.md names tests that exist."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

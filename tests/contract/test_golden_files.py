@@ -1,7 +1,5 @@
 """This version reads what released versions have written on servers and workers."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 
@@ -9,12 +7,11 @@ import pytest
 
 from tests.contract import golden_files as golden
 from zlayer_native.api.security.auth import ApiTokens, Scope
-from zlayer_native.cli.token_lookup import read_offline
-from zlayer_native.errors import ConfigError, IdentityError
+from zlayer_native.errors import ConfigError, IdentityError, TokenInvalid
+from zlayer_native.identity.authority import Authority
+from zlayer_native.identity.store import IdentityStore
+from zlayer_native.identity.token import decode
 from zlayer_native.node.config import load_config
-from zlayer_native.node.identity.authority import Authority
-from zlayer_native.node.identity.store import IdentityStore
-from zlayer_native.node.identity.token import decode, has_first_format
 from zlayer_native.system.files import private_files as files
 
 
@@ -37,16 +34,12 @@ def test_files_of_a_released_version_are_read(kept: Path, tmp_path: Path) -> Non
     assert (found.name, found.scope) == ("ops", Scope.OPERATE)
 
 
-def test_a_token_of_release_2d6d296_is_read(tmp_path: Path) -> None:
+def test_a_token_without_a_secret_is_refused(tmp_path: Path) -> None:
+    """Anyone with `token.key` could make the first release's tokens, which expired within a day."""
     folder = golden.copy_private(golden.FOLDER / "0.1", tmp_path / "files")
-    signer = Authority.open(folder / "cluster").token_signer
-    first, later = (
-        (folder / name).read_text(encoding="utf-8").strip()
-        for name in ("join-2d6d296.token", "join.token")
-    )
-    assert signer.verify(first, golden.CREATED_S) == golden.CLAIMS
-    assert (has_first_format(first), has_first_format(later)) == (True, False)
-    assert (read_offline(first)["format"], read_offline(later)["format"]) == (1, 2)
+    line = (folder / "join-2d6d296.token").read_text(encoding="utf-8").strip()
+    with pytest.raises(TokenInvalid):
+        Authority.open(folder / "cluster").token_signer.verify(line, golden.CREATED_S)
 
 
 def contents(folder: Path) -> dict[Path, bytes]:

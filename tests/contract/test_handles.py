@@ -1,7 +1,5 @@
 """Handles have a useful repr, and reject misuse with a clear error."""
 
-from __future__ import annotations
-
 import asyncio
 import copy
 import pickle
@@ -102,7 +100,7 @@ def test_a_lock_that_is_held_refuses_a_second_use_and_stays_held(
 ) -> None:
     lock = cluster.lock("a")
     with lock:
-        with pytest.raises(zl.ZLayerError, match="already in use; release it first"), lock:
+        with pytest.raises(zl.NestedLock, match="release it first"), lock:
             pytest.fail("it waits for itself")
         with pytest.raises(zl.LockTimeout), cluster.lock("a", wait=0):
             pytest.fail("two hold it")
@@ -115,15 +113,15 @@ def test_an_interrupt_of_the_release_leaves_no_lock(
 ) -> None:
     """A signal's error can come before the request is on its way."""
     loop = cluster._loop
-    run = loop.run
+    run_in_caller = loop.run_in_caller
 
-    def interrupted(work: Any, **_: object) -> NoReturn:
+    def interrupted(work: Any) -> NoReturn:
         work.close()
-        monkeypatch.setattr(loop, "run", run)
+        monkeypatch.setattr(loop, "run_in_caller", run_in_caller)
         raise KeyboardInterrupt
 
     with pytest.raises(KeyboardInterrupt) as interrupt, cluster.lock("a", ttl=3600):
-        monkeypatch.setattr(loop, "run", interrupted)
+        monkeypatch.setattr(loop, "run_in_caller", interrupted)
     assert _frames(interrupt.value) <= 1
     with cluster.lock("a", wait=20):
         pass
@@ -186,7 +184,7 @@ def test_a_program_s_own_class_keeps_its_lines_in_a_traceback() -> None:
 
 
 def test_bad_arguments_are_named(cluster: blocking.Cluster) -> None:
-    for ttl in ("x", -1, None, float("inf")):
+    for ttl in ("x", -1, float("inf")):
         with pytest.raises(ValueError, match=f"ttl: expected seconds, .*; got {ttl!r}"):
             cluster.lock("a", ttl=ttl)  # type: ignore[arg-type]
     with pytest.raises(TypeError, match="a value must be text or bytes, not 5"):

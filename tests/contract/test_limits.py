@@ -1,7 +1,5 @@
 """Python and the core enforce the same limits and the same rule for names."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -23,7 +21,7 @@ async def takes(core: RealCore, **fields: Any) -> bool:
     """Whether the core makes such a token."""
     try:
         await core.server.propose({**create_token(), **fields})
-    except (InvalidRequest, LabelNotPermitted):
+    except InvalidRequest, LabelNotPermitted:
         return False
     return True
 

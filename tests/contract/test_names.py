@@ -1,7 +1,5 @@
 """Stable names agree between the Rust source, the recorded lists and the Python mappings."""
 
-from __future__ import annotations
-
 import grpc
 import pytest
 
@@ -9,8 +7,8 @@ from tests.contract.golden import load, rust_names
 from zlayer_native._bridge.errors import error_of
 from zlayer_native.api.dashboard import node_index
 from zlayer_native.api.messages.problem import problem_of
+from zlayer_native.enrollment.rpc_status import status_for
 from zlayer_native.errors import REFUSALS, CoreStopped, Overloaded, Refused
-from zlayer_native.node.enroll.rpc_status import status_for
 
 NAMES = load("names")
 COMMAND, RECORD = "zlayer-core/src/command/mod.rs", "zlayer-core/src/record/mod.rs"
@@ -27,6 +25,9 @@ OPERATORS_ONLY = {
     "not_granted",
     "binding_ended",
     "lock_not_held",
+    "invalid_ttl",
+    "not_a_counter",
+    "counter_overflow",
     # A server announces its levels once it is a member.
     "feature_level_too_low",
     "feature_level_not_spoken",
@@ -115,6 +116,7 @@ def test_the_reader_of_rust_sees_every_kind_of_variant() -> None:
         "identity_copied",
         "transitioned",
         "written",
+        "updated",
         "deleted",
         "batch",
         "secret_written",

@@ -1,7 +1,5 @@
 """A holder that was paused beyond its TTL learns of the loss at its first check."""
 
-from __future__ import annotations
-
 import signal
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Figures and charts of the README and docs/performance.md are those of the result files."""
 
-from __future__ import annotations
-
 import re
 
 from benches.bars import BARS

@@ -1,7 +1,5 @@
 """The plain Python that the benchmarks compare placement with grants what the core grants."""
 
-from __future__ import annotations
-
 from dataclasses import asdict
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The tables of docs/protocol.md equal the code: reasons, limits, the native client's times."""
 
-from __future__ import annotations
-
 import re
 from math import prod
 from pathlib import Path
@@ -10,17 +8,17 @@ import grpc
 import pytest
 
 from tests.contract.refusals import REFUSAL, statuses
+from zlayer_native.enrollment.reasons import PASSING, Reason
+from zlayer_native.identity import proof
+from zlayer_native.identity.certificate import CERTIFICATE_BYTES_MAX
+from zlayer_native.identity.csr import CSR_BYTES_MAX
+from zlayer_native.identity.token import TOKEN_CHARACTERS_MAX
+from zlayer_native.identity.validity import BACKDATE
 from zlayer_native.model.limits import REQUEST_BYTES_MAX, TRANSACTION_BYTES_MAX
 from zlayer_native.model.scalars.labels import LABELS_MAX
+from zlayer_native.node.admission import node_proof, serve
+from zlayer_native.node.admission.service import MESSAGE_BYTES_MAX, EnrollmentPolicy
 from zlayer_native.node.config.worker_limits import WorkerLimits
-from zlayer_native.node.enroll import node_proof, serve
-from zlayer_native.node.enroll.reasons import PASSING, Reason
-from zlayer_native.node.enroll.service import MESSAGE_BYTES_MAX, EnrollmentPolicy
-from zlayer_native.node.identity import proof
-from zlayer_native.node.identity.certificate import CERTIFICATE_BYTES_MAX
-from zlayer_native.node.identity.csr import CSR_BYTES_MAX
-from zlayer_native.node.identity.token import TOKEN_CHARACTERS_MAX
-from zlayer_native.node.identity.validity import BACKDATE
 
 ROOT = Path(__file__).parents[2]
 DOC = ROOT / "docs" / "protocol.md"
@@ -121,7 +119,15 @@ def call_statuses() -> dict[str, tuple[str, str]]:
     (other,) = re.findall(r"_ => \(Code::(\w+), None\)", refusals)
     # Those that calls meet without an arm of their own.
     found = dict.fromkeys(
-        ("binding_ended", "lock_not_held", "limit_reached", "revision_mismatch"), (other, "")
+        (
+            "binding_ended",
+            "lock_not_held",
+            "limit_reached",
+            "revision_mismatch",
+            "not_a_counter",
+            "counter_overflow",
+        ),
+        (other, ""),
     )
     for kinds, code, wait in re.findall(
         r"((?:Refusal::\w+ \{ \.\. \}[\s|]*)+)=> \{?\s*\(Code::(\w+), (None|Some)", refusals

@@ -1,7 +1,5 @@
 """The names of refusals: one table for both server names."""
 
-from __future__ import annotations
-
 import re
 
 import grpc
@@ -11,8 +9,8 @@ from google.rpc.status_pb2 import Status
 
 from tests.contract.refusals import REFUSAL, statuses
 from zlayer_native._proto.zlayer.cluster.v1 import reason_pb2
-from zlayer_native.node.enroll.reasons import PASSING, Reason
-from zlayer_native.node.enroll.rpc_status import RpcStatus
+from zlayer_native.enrollment.reasons import PASSING, Reason
+from zlayer_native.enrollment.rpc_status import RpcStatus
 
 
 def test_every_reason_of_a_session_is_in_the_table() -> None:

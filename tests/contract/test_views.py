@@ -1,7 +1,5 @@
 """Every document that the core shows has the fields of its golden shape."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from pathlib import Path
@@ -36,7 +34,7 @@ async def test_records_and_events(tmp_path: Path) -> None:
         await core.server.propose({"type": "set_draining", "node_id": node_id, "draining": True})
         for page, view, more in (
             (core.server.nodes({}), SILENT, {}),
-            (core.server.tokens({}), VIEWS["token"] | {"uses": {"*": "whole"}}, {}),
+            (core.server.tokens({}), VIEWS["token"], {}),
             (core.server.events(0, 100), VIEWS["event"], {"first_kept": "whole"}),
         ):
             document = json.loads(page)

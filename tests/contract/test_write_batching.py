@@ -1,7 +1,5 @@
 """Writes that a program begins in one turn of its event loop cross the bridge together."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from pathlib import Path
@@ -26,7 +24,7 @@ async def test_a_lone_write_crosses_at_once_and_those_of_one_turn_together() -> 
     completions = Completions("server 1")
     crossings: list[int] = []
 
-    def send(writes: list[tuple[int, ValueWrite]]) -> Sequence[tuple[int, str]]:
+    def send(writes: list[tuple[int, ValueWrite]], _: int | None) -> Sequence[tuple[int, str]]:
         crossings.append(len(writes))
         answers = [(ticket, ticket, None) for ticket, _ in writes]
         asyncio.get_running_loop().call_soon(completions.resolve, answers)
@@ -58,9 +56,9 @@ async def test_a_wrong_argument_fails_its_own_write_alone(config: zl.Config) -> 
             return_exceptions=True,
         )
         assert (type(first), type(last)) == (int, int)
-        assert [type(error) for error in failed] == [zl.CoreError] * len(wrong)
-        assert "a key is text, not 5" in str(failed[0])
-        assert "a revision is a whole number from 0 on, not -1" in str(failed[2])
+        assert [type(error) for error in failed] == [TypeError, zl.InvalidRequest] + [TypeError] * 5
+        assert str(failed[0]) == "key: expected text; got 5"
+        assert str(failed[2]).startswith("if_revision: expected a revision")
         assert [one.key async for one in cluster.values.items()] == ["first", "last"]
 
 

@@ -6,8 +6,6 @@ A comment above a block says that it is not run, or that slow tests alone run it
     <!-- slow: three servers -->
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """Python code of pages, which may use `await` outside of functions."""
 
-from __future__ import annotations
-
 import ast
 import builtins
 import inspect

@@ -1,8 +1,7 @@
 """A server for the examples, and clients with the grants that each example names."""
 
-from __future__ import annotations
-
 import re
+import shutil
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
@@ -11,9 +10,6 @@ import pytest
 from tests.harness import Cluster, cluster
 
 EXAMPLES = Path(__file__).parents[2] / "examples"
-
-#: To search behind what is installed: the real Django is used where there is one.
-STAND_INS = str(Path(__file__).parent / "stand_ins")
 
 
 @pytest.fixture(scope="session")
@@ -37,3 +33,10 @@ def settings(running: Cluster, tmp_path: Path) -> Callable[[str], dict[str, obje
         }
 
     return make
+
+
+@pytest.fixture
+def copy_example(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Callable[[str], object]:
+    """Copies an example, unchanged, into an empty working directory."""
+    monkeypatch.chdir(tmp_path)
+    return lambda example: shutil.copy(EXAMPLES / f"{example}.py", tmp_path)

@@ -1,7 +1,5 @@
 """A Jupyter kernel in a process of its own, asked as a notebook asks it."""
 
-from __future__ import annotations
-
 import ast
 import contextlib
 from collections.abc import Iterator

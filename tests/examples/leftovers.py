@@ -1,7 +1,5 @@
 """Removes what a page has made, so that the next one finds the shared cluster empty."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterator
 

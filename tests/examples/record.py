@@ -4,8 +4,6 @@
 that a page already shows is renewed. A command that reads is repeated until it prints that output.
 """
 
-from __future__ import annotations
-
 import re
 import sys
 import tempfile

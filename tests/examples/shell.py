@@ -1,7 +1,5 @@
 """A shell that runs the commands of a page, in a folder and on ports of its own."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import os

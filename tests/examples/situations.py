@@ -4,8 +4,6 @@ A guide speaks of several machines, root and systemd. Here they are folders and 
 and all is done by one user.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace

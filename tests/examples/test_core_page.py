@@ -1,7 +1,5 @@
 """The code of `docs/reference/core.md` prints what its comments say, and its fields are right."""
 
-from __future__ import annotations
-
 import ast
 import re
 from pathlib import Path

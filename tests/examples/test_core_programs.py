@@ -1,7 +1,5 @@
 """The example programs that use `RaftLog` and `LeaseTable` without a cluster."""
 
-from __future__ import annotations
-
 import runpy
 import subprocess
 import sys

@@ -1,45 +1,37 @@
-"""A management command that two machines start at the same time."""
+"""The management command runs as it is in a Django project, with no server."""
 
-from __future__ import annotations
-
-import importlib
-import io
 import os
+import shutil
+import subprocess
 import sys
-from collections.abc import Callable, Iterator
-from types import ModuleType
 
 import pytest
 
-from tests.examples.conftest import STAND_INS
+from tests.examples.conftest import EXAMPLES
 from zlayer_native import blocking
 
 pytestmark = pytest.mark.cluster
 
-
-@pytest.fixture
-def example(monkeypatch: pytest.MonkeyPatch) -> Iterator[ModuleType]:
-    """The example. Other tests see no Django, as some libraries look whether it is loaded."""
-    monkeypatch.setattr(sys, "path", [*sys.path, STAND_INS])
-    yield importlib.import_module("examples.django_management_command")
-    for name in list(sys.modules):
-        if name.startswith(("django", "examples.django")):
-            del sys.modules[name]
+SETTINGS = """
+from pathlib import Path
+BASE_DIR = Path(__file__).parent
+INSTALLED_APPS = ["shop"]
+"""
 
 
-def test_the_command_runs_once_at_a_time(
-    example: ModuleType,
-    settings: Callable[[str], dict[str, object]],
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    monkeypatch.setattr(example, "CLUSTER", settings("django_management_command"))
-    output = io.StringIO()
-    with (
-        blocking.Client(**example.CLUSTER) as other,
-        other.lock("close-month"),
-        pytest.raises(example.CommandError, match=f"it runs already, in .*:{os.getpid()}$"),
-    ):
-        example.Command(stdout=output).handle()
-    assert output.getvalue() == ""
-    example.Command(stdout=output).handle()
-    assert output.getvalue().startswith("closed under fence ")
+def test_the_command_runs_once_at_a_time(tmp_path):
+    (commands := tmp_path / "shop/management/commands").mkdir(parents=True)
+    shutil.copy(EXAMPLES / "django_management_command.py", commands / "close_month.py")
+    (tmp_path / "settings.py").write_text(SETTINGS)
+
+    def close_month():
+        command = [sys.executable, "-m", "django", "close_month", "--settings=settings"]
+        return subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
+
+    with blocking.Cluster.open(data_dir=tmp_path / "data") as cluster, cluster.lock("close-month"):
+        refused = close_month()
+    assert refused.returncode == 1
+    assert refused.stderr.startswith("CommandError: already running in ")
+    assert refused.stderr.endswith(f":{os.getpid()}\n")
+    done = close_month()
+    assert (done.stdout, done.stderr) == ("closed month 1\n", "")

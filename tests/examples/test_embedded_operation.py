@@ -1,7 +1,5 @@
 """Three embedded peers are set up, repaired and restored with the steps of the embedding guide."""
 
-from __future__ import annotations
-
 import asyncio
 import collections
 import contextlib
@@ -37,7 +35,7 @@ def guide_blocks(language):
 
 CONFIG, NEW_ENTRY, RESTORED_CONFIG = guide_blocks("yaml")
 SAVE_KEYS, INSTALL_KEYS, STATUS, RESTORE = guide_blocks("console")
-_, _, SERVE_API, REPLACE, GROW = guide_blocks("python")
+*_, SERVE_API, REPLACE, GROW = guide_blocks("python")
 READY = f"await cluster.wait_ready({PATIENCE})"
 
 

@@ -1,7 +1,5 @@
 """Flags that follow the values of the cluster."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

@@ -1,7 +1,5 @@
 """docs/monitoring/ uses what `/metrics` serves, and each alert has a section in the guide."""
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess
@@ -13,7 +11,6 @@ import yaml
 
 from tests.harness import Cluster
 from tests.requirements import require
-from zlayer_native.api.messages.compat import DEPRECATED
 
 pytestmark = pytest.mark.cluster
 
@@ -78,7 +75,4 @@ def test_prometheus_can_read_the_metrics(running: Cluster) -> None:
     done = subprocess.run(
         ["promtool", "check", "metrics"], input=text, capture_output=True, text=True, check=False
     )
-    # The old names are kept for programs of release 2d6d296, though they break the conventions.
-    old = set(re.findall(rf"^# HELP (\S+) {DEPRECATED}", text, re.MULTILINE))
-    assert {line.split()[0] for line in done.stderr.splitlines()} == old, done.stderr
-    assert done.returncode == 3  # Names only; 1 is for what can't be parsed.
+    assert done.returncode == 0, done.stderr

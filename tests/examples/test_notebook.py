@@ -1,7 +1,5 @@
 """The cells of `examples/notebook.ipynb`, run by a Jupyter kernel."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Every console block of the README and of `docs/` works, or says why it is not run."""
 
-from __future__ import annotations
-
 import re
 from contextlib import nullcontext
 from pathlib import Path

@@ -1,12 +1,12 @@
 """The Python code of the README and of the Python guides does what it says."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json
 import os
 import re
+import subprocess
+import sys
 from collections.abc import AsyncIterator, Callable, Iterator
 from pathlib import Path
 from typing import Any
@@ -28,7 +28,7 @@ FIRST, WORKER, CORE = python_blocks(README)
 # `test_connect.py` runs the first two, and `test_embedded_signals.py` the two that handle SIGTERM.
 _, _, CLIENT, _, _ = python_blocks(ROOT / "docs/guides/python.md")
 # `test_embedded_operation.py` runs the others.
-EMBEDDED, SERVICES, *_ = python_blocks(ROOT / "docs/guides/embedding.md")
+FOLDER, _, EMBEDDED, SERVICES, *_ = python_blocks(ROOT / "docs/guides/embedding.md")
 
 
 class Printed(list[tuple[Any, ...]]):
@@ -71,18 +71,40 @@ def _here(source: str, running: Cluster, token: Path) -> str:
 def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
     """The folder that the code runs in, with an identity of its own."""
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr("zlayer_native.node.worker.options.default_data_dir", lambda: tmp_path)
-    monkeypatch.setattr("zlayer_native.node.worker.client.default_data_dir", lambda: tmp_path)
+    monkeypatch.setattr("zlayer_native.enrollment.settings.default_data_dir", lambda: tmp_path)
+    monkeypatch.setattr("zlayer_native.enrollment.settings.default_data_dir", lambda: tmp_path)
     yield tmp_path
     end_guards(tmp_path)
 
 
-@pytest.mark.parametrize("source", [FIRST, CORE], ids=["first", "core"])
-def test_an_example_without_servers_prints_what_its_comments_say(source, capsys) -> None:
-    expected = re.findall(r"print\(.*\)  # (.*)", source)
+def test_the_first_program_runs_in_several_processes_at_once(folder: Path) -> None:
+    (folder / "app.py").write_text(FIRST)
+    with contextlib.ExitStack() as exits:
+        copies = []
+        for _ in range(3):
+            copy = subprocess.Popen([sys.executable, "app.py"], stdout=subprocess.PIPE, text=True)
+            copies.append(exits.enter_context(copy))
+            exits.callback(copy.kill)
+        printed = [copy.communicate(timeout=PATIENCE)[0] for copy in copies]
+    assert [copy.returncode for copy in copies] == [0, 0, 0]
+    assert sorted(printed) == ["ticket 1\n", "ticket 2\n", "ticket 3\n"]
+
+
+def test_the_description_for_pypi_has_the_first_program() -> None:
+    assert python_blocks(ROOT / "tools/pypi_description.md") == [FIRST]
+
+
+def test_the_example_of_the_core_prints_what_its_comments_say(capsys) -> None:
+    expected = re.findall(r"print\(.*\)  # (.*)", CORE)
     assert expected
-    asyncio.run(run_cell(source, {"zl": zl}))
+    asyncio.run(run_cell(CORE, {"zl": zl}))
     assert capsys.readouterr().out.splitlines() == expected
+
+
+async def test_a_folder_needs_no_set_up() -> None:
+    await run_cell(FOLDER, {"zl": zl})
+    async with zl.Cluster.open(data_dir="data") as cluster:
+        assert await cluster.values.get("greeting") is not None
 
 
 def test_a_worker_holds_a_lock(running: Cluster) -> None:

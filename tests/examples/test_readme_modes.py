@@ -1,7 +1,5 @@
 """Each mode starts from a file that is written from the README alone."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 from pathlib import Path

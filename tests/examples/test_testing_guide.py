@@ -1,7 +1,5 @@
 """The tests that `docs/guides/testing.md` shows pass in a project of their own, under xdist."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The Python code of the manual passes mypy and pyright, and mistakes in such code do not."""
 
-from __future__ import annotations
-
 import importlib.util
 import json
 import re
@@ -27,7 +25,8 @@ import zlayer_native as zl
 """
 #: What a checker says of code with these depends on them, and takes long.
 OTHER_LIBRARIES = re.compile(
-    r"^(import|from) (dask|distributed|dj_database_url|joblib|ray|sklearn|submitit|torch)\b", re.M
+    r"^(import|from) (app|dask|distributed|dj_database_url|joblib|ray|sklearn|submitit|torch)\b",
+    re.M,
 )
 #: The forms that the pages on files allow, as keywords. Each line with `# wrong` must be reported.
 DECLARATIONS = """\

@@ -1,7 +1,5 @@
 """A worker in JavaScript, without a package, lives its whole life in a real cluster."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Boots machines for trying things by hand: `python -m tests.machines debian-12 debian-13`."""
 
-from __future__ import annotations
-
 import argparse
 import code
 import os

@@ -1,7 +1,5 @@
 """Defects to plant on a worker that `zlayerd setup` has made, and the trial of `zlayerd doctor`."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import dataclass
 from typing import Any

@@ -1,7 +1,5 @@
 """Wheels, and the disks of machines that have one installed. Both are kept in `target/machines`."""
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import fcntl
@@ -23,6 +21,8 @@ from tests.builds import ROOT, TODAY, Build, last_release, release
 FOLDER = ROOT / "target" / "machines"
 #: The release of Debian behind each name that the tests use.
 SYSTEMS = {"debian-12": "bookworm", "debian-13": "trixie"}
+#: The environment that replaces the last release's, which is on Debian's Python.
+NEW_ENVIRONMENT = "/opt/zlayer-py3.15"
 #: Names a wheel to test instead of this checkout's build.
 WHEEL_VARIABLE = "MACHINES_WHEEL"
 
@@ -32,7 +32,7 @@ read = importlib.metadata.distribution("zlayer-native").read_text
 files = {name: read(name) for name in ("METADATA", "WHEEL", "entry_points.txt")}
 print(json.dumps([package.__path__[0], package.__version__, files]))
 """
-_PROGRAMS = ("_native.abi3.so", "zlayer-guard")
+_PROGRAMS = (".so", "zlayer-guard")
 
 
 @functools.cache
@@ -59,7 +59,7 @@ def _pack(build: Build, folder: Path) -> Path:
     folder.mkdir(parents=True)
     for path in sorted(Path(package).rglob("*")):
         name = f"zlayer_native/{path.relative_to(package)}"
-        if path.name in _PROGRAMS:
+        if path.name.endswith(_PROGRAMS):
             subprocess.run(["strip", "-o", folder / path.name, path], check=True)
             files[name] = (folder / path.name).read_bytes()
             (folder / path.name).unlink()
@@ -67,7 +67,8 @@ def _pack(build: Build, folder: Path) -> Path:
             files[name] = path.read_bytes()
     record = [f"{name},sha256={_digest(one)},{len(one)}\n" for name, one in files.items()]
     files[f"{info}/RECORD"] = "".join([*record, f"{info}/RECORD,,\n"]).encode()
-    wheel = folder / f"zlayer_native-{version}-cp311-abi3-linux_x86_64.whl"
+    minor = re.search(r"(?m)^Requires-Python: >=3\.(\d+)", about["METADATA"])[1]
+    wheel = folder / f"zlayer_native-{version}-cp3{minor}-abi3-linux_x86_64.whl"
     with zipfile.ZipFile(wheel, "w") as archive:
         for name, content in files.items():
             entry = zipfile.ZipInfo(name)
@@ -98,8 +99,9 @@ def installed_tree(system: str, wheel: Path) -> Path:
         tree = Path(work, "tree")
         subprocess.run(["cp", "--archive", "--link", folder / "tree", tree], check=True)
         shutil.copy(wheel, tree / "srv")
+        python = "/usr/local/bin/python3.15" if "-cp315-" in wheel.name else "python3"
         install = (
-            f"/opt/zlayer/bin/pip install --quiet --no-index /srv/{wheel.name}"
+            f"{python} -m venv /opt/zlayer && /opt/zlayer/bin/pip install --quiet /srv/{wheel.name}"
             " && ln -s /opt/zlayer/bin/zlayerd /usr/local/bin/"
         )
         env = {"PATH": "/usr/sbin:/usr/bin", "LANG": "C.UTF-8"}

@@ -1,7 +1,5 @@
 """Three servers and two workers with a database, set up and checked by the manual's commands."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import re

@@ -1,7 +1,5 @@
 """A Debian machine in QEMU. It reaches the other guest, and nothing else but forwarded ports."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import shlex

@@ -1,7 +1,5 @@
 """What machines under systemd-nspawn take from the host's kernel: namespaces and cgroups."""
 
-from __future__ import annotations
-
 import contextlib
 import ctypes
 import os

@@ -1,7 +1,5 @@
 """Machines under systemd-nspawn on one bridge, which reach each other and nothing else."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import re

@@ -1,16 +1,11 @@
 """What tests can do with a booted Debian machine, in QEMU or under systemd-nspawn."""
 
-from __future__ import annotations
-
 import abc
 import contextlib
 import subprocess
 import time
 from collections.abc import Callable
 from pathlib import Path
-from typing import TypeVar
-
-T = TypeVar("T")
 
 #: Ends a process with the thread that started it, however that ends.
 WITH_PARENT = ("setpriv", "--pdeathsig", "KILL")
@@ -64,7 +59,7 @@ class Machine(abc.ABC):
         given = content.encode() if isinstance(content, str) else content
         self.sh(f"mkdir -p {Path(path).parent}; cat > {path}", given)
 
-    def until(self, check: Callable[[], T], what: Callable[[], object]) -> T:
+    def until[T](self, check: Callable[[], T], what: Callable[[], object]) -> T:
         """Polls until `check` is true, at a pace that suits this machine."""
         deadline = time.monotonic() + self.patience
         while not (value := check()):

@@ -1,7 +1,5 @@
 """Sandboxes in a private network on booted machines, and what they leave on those."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from tests.machines.machine import Machine

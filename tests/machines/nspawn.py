@@ -1,7 +1,5 @@
 """A Debian machine under systemd-nspawn: it has its own systemd, and the host's kernel."""
 
-from __future__ import annotations
-
 import contextlib
 import shlex
 import shutil

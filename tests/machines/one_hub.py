@@ -4,8 +4,6 @@ one_hub.py NUMBER PEER_KEY   makes node 1 or 2 with one replica, and prints its 
 one_hub.py                   removes it
 """
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """An operator who sets guests up, and then uses their cluster from the host, where that is fast."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import subprocess

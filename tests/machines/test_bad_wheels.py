@@ -1,25 +1,18 @@
 """A faulty wheel stops at the first machine that shows the fault, and one command goes back."""
 
-from __future__ import annotations
-
-import contextlib
 import re
 import shlex
 import shutil
-import threading
-import time
 from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-import httpx
 import pytest
 
-from tests.harness import NO_CAS
 from tests.machines.disks import new_wheel, old_wheel
 from tests.machines.fleet import Fleet
 from tests.machines.lan import lan
 from tests.machines.upgrading import SYSTEM, Upgrader, patched_wheel, restarted, running
+from tests.machines.web import PORT, answering, web_keeps_serving
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1800)]
 
@@ -53,7 +46,6 @@ FAULTS = {
         "restarted by itself|exited since",
     ),
 }
-_PORT = 8080
 
 
 @pytest.fixture(scope="module")
@@ -62,9 +54,9 @@ def fleet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Fleet]:
     with lan(tmp_path_factory.mktemp("lan")) as network:
         fleet = Fleet(network, wheel=released, system=SYSTEM)
         web = {
-            "exec": ["python3", "-m", "http.server", str(_PORT)],
+            "exec": ["python3", "-m", "http.server", str(PORT)],
             "replicas": 2,
-            "ports": {"http": _PORT},
+            "ports": {"http": PORT},
             "health": {"http": "/"},
         }
         fleet.operator.put("/services/web", web)
@@ -77,32 +69,6 @@ def upgrader(fleet: Fleet, tmp_path: Path) -> Upgrader:
     fleet.wait_status(0)
     shutil.copy(old_wheel(), tmp_path)
     return Upgrader(fleet.operator, fleet.lan.machines.values(), tmp_path)
-
-
-def answering(fleet: Fleet) -> int:
-    count = 0
-    with httpx.Client(timeout=30, verify=NO_CAS, trust_env=False) as client:
-        for worker in fleet.workers:
-            with contextlib.suppress(httpx.TransportError):
-                count += client.get(f"http://{worker.address}:{_PORT}/").is_success
-    return count
-
-
-@contextlib.contextmanager
-def web_keeps_serving(fleet: Fleet) -> Iterator[None]:
-    ended = threading.Event()
-
-    def visit() -> None:
-        while not ended.wait(1):
-            assert answering(fleet) > 0, f"no replica answered at {time.ctime()}"
-
-    with ThreadPoolExecutor(1) as pool:
-        visitor = pool.submit(visit)
-        try:
-            yield
-        finally:
-            ended.set()
-        visitor.result()
 
 
 @pytest.mark.parametrize("fault", FAULTS)

@@ -1,7 +1,5 @@
 """Five machines are cloned, moved, booted too early and replaced, under a database's writes."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable, Iterator
 

@@ -1,7 +1,5 @@
 """What needs a kernel of the machine's own, in QEMU: limits, power cuts, WireGuard."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A private network across Debian 12 and 13, beside ufw, with the units of `zlayerd setup`."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

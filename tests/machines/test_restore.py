@@ -1,7 +1,5 @@
 """The guide's one command restores a cluster on a fresh machine, after all servers are lost."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

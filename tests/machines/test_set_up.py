@@ -3,8 +3,6 @@
 Debian 12 is the server and a worker; Debian 13 is a worker.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterator
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Restarts, reboots and an upgrade lose nothing, and everything recovers by itself."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -16,6 +14,7 @@ from tests.machines.operating import (
     set_up_server,
     set_up_worker,
 )
+from tests.machines.upgrading import install_by_hand
 from tests.machines.workload import GENTLY, Workload
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1800)]
@@ -98,10 +97,8 @@ def test_an_upgrade_from_the_last_release_leaves_the_programs_running(system: st
         node = operator.nodes()[system]
         before = workload.database_start(), workload.task_log()
 
-        wheel = new_wheel()
-        guest.write(f"/srv/{wheel.name}", wheel.read_bytes())
         with workload.writing(GENTLY):
-            guest.sh(f"/opt/zlayer/bin/pip install --quiet --no-index -U /srv/{wheel.name}")
+            install_by_hand(guest, new_wheel())
             guest.sh(RESTART)
             workload.wait_running()
         workload.check_nothing_is_lost()

@@ -1,7 +1,5 @@
 """`zlayerd upgrade` takes machines from the last release and back, under a database's writes."""
 
-from __future__ import annotations
-
 import contextlib
 import re
 import signal
@@ -163,7 +161,7 @@ def test_a_single_node_is_upgraded_after_a_warning(tmp_path: Path):
             assert "there will be a gap" in upgrader.run(new)
         assert feature_level(operator) == (level, True)
 
-        # On the machine itself, the command replaces the package that it runs from.
+        # On the machine itself, the command switches away from the environment that it runs in.
         machine.sh(f"zlayerd upgrade /srv/{old.name} --command python3 --watch 1s")
         assert operator.get("/status")["version"] == old.name.split("-")[1]
         workload.wait_running()

@@ -1,7 +1,5 @@
 """Runs `zlayerd upgrade` against booted machines, through their own sshd."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re
@@ -13,7 +11,7 @@ from collections.abc import Callable, Iterable
 from pathlib import Path
 
 from tests.harness import ZLAYERD
-from tests.machines.disks import FOLDER, SYSTEMS
+from tests.machines.disks import FOLDER, NEW_ENVIRONMENT, SYSTEMS
 from tests.machines.fleet import Fleet
 from tests.machines.machine import Machine
 from tests.machines.operating import Operator
@@ -68,6 +66,15 @@ class Upgrader:
                     os.killpg(process.pid, signal.SIGKILL)
         assert process.returncode == code, "".join(lines)
         return "".join(lines)
+
+
+def install_by_hand(machine: Machine, wheel: Path) -> None:
+    """Follows the guide up to the restart, on a machine that has the last release."""
+    machine.write(f"/srv/{wheel.name}", wheel.read_bytes())
+    machine.sh(f"/usr/local/bin/python3.15 -m venv {NEW_ENVIRONMENT}")
+    machine.sh(f"{NEW_ENVIRONMENT}/bin/pip install --quiet /srv/{wheel.name}")
+    machine.sh(f"ln -s /opt/zlayer/bin/python {NEW_ENVIRONMENT}/default-python")
+    machine.sh(f"ln -sf {NEW_ENVIRONMENT}/bin/zlayerd /usr/local/bin/")
 
 
 def patched_wheel(wheel: Path, folder: Path, module: str, code: str) -> Path:

@@ -1,7 +1,5 @@
 """What must survive: a database, a task that saves its work on SIGTERM, and stored values."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import subprocess

@@ -4,8 +4,6 @@ What counts as an equivalent is stated here, from the manuals of Compose and of 
 takes nothing from the importer. A value that this module does not know must be named in a note.
 """
 
-from __future__ import annotations
-
 import posixpath
 import re
 from collections.abc import Iterator, Mapping, Sequence
@@ -14,6 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from zlayer_native.model.workload.variables import fill
+from zlayer_native.replicas.lanes import filled_command
 
 #: The keys and list indexes that lead to a value.
 Keys = tuple[Any, ...]
@@ -86,6 +85,8 @@ class Comparison:
             case ("networks", _, "driver"):
                 return value == "bridge"
             case ("networks", _, "attachable"):  # Any service of the project may join.
+                return True
+            case ("networks", _, "internal"):  # Only `--allow-outbound` gives it up.
                 return True
             case ("volumes", key, "name"):
                 return value == f"{project}_{key}"
@@ -164,6 +165,10 @@ class Comparison:
         return [key for key in keys[2:] if key == keys[-1] or key == "driver_opts"]
 
 
+def _as_read(text: str) -> str:
+    return text.replace("$${var.", "${var.")
+
+
 class _Service:
     """One service of Compose, and what its replicas get from the imported document."""
 
@@ -181,7 +186,7 @@ class _Service:
             for key, secret in self._document.get("env_from_secret", {}).items()
         }
         self._env = hidden | {
-            key: fill(text, {**given, **hidden, key: ""})
+            key: fill(_as_read(text), {**given, **hidden, key: ""}, strict=True)
             for key, text in self._document.get("env", {}).items()
         }
         self._known = given | self._env
@@ -215,7 +220,7 @@ class _Service:
         return default if value is None else value
 
     def _words(self, path: str) -> list[str]:
-        return [fill(word, self._known) for word in self._get(path, [])]
+        return filled_command([*map(_as_read, self._get(path, []))], self._known, strict=True)
 
     def _program(self, keys: Keys, value: Any) -> bool:
         match keys:
@@ -367,8 +372,8 @@ class _Service:
                 attachments = self._source["networks"].values()
                 is_everywhere = all(value in (own or {}).get("aliases", ()) for own in attachments)
                 return value == self._name or (value in self._names and is_everywhere)
-            case ("network_mode",):
-                return value == ("bridge" if self._networks else "host")
+            case ("network_mode",):  # Only `--allow-outbound` gives up the isolation of `none`.
+                return value in (("bridge", "none") if self._networks else ("host",))
             case ("container_name",):
                 return value in self._names
             case ("links", _):

@@ -1,7 +1,5 @@
 """A cluster on which the examples of compute engines run."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import shutil
@@ -66,6 +64,7 @@ class Site:
                 documents = list(yaml.safe_load_all(text))
                 for document in documents:
                     del document["requirements"]
+                    document.pop("python_version", None)
                     if path.stem == "ray":
                         document["env"] = document.get("env", {}) | for_ray
                 path.write_text(yaml.safe_dump_all(documents))

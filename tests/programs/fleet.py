@@ -1,7 +1,5 @@
 """A server and two workers that run the files of `examples/services`."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import shutil
@@ -9,7 +7,7 @@ import subprocess
 import sys
 from collections.abc import Callable, Iterator
 from pathlib import Path
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 import psutil
 import yaml
@@ -18,7 +16,6 @@ from tests.folders import matching
 from tests.harness import ZLAYERD, Cluster, Process, eventually, guards
 from tests.ports import free_port, free_ports_for_replicas
 
-T = TypeVar("T")
 Replica = dict[str, Any]
 
 EXAMPLES = Path(__file__).parents[2] / "examples" / "services"
@@ -106,7 +103,7 @@ class Service:
     def state(self) -> dict[str, Any]:
         return self._cluster.get(f"/api/v1/services/{self.name}")
 
-    def wait(self, check: Callable[[], T], what: str) -> T:
+    def wait[T](self, check: Callable[[], T], what: str) -> T:
         def told() -> str:
             views = (("ps", self.name, "--why"), ("logs", self.name, "--since", "1m"))
             seen = (self._cluster.cli("service", *view, check=False)[-3000:] for view in views)

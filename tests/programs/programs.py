@@ -1,7 +1,5 @@
 """What each program's own clients see, and what it writes when it stops."""
 
-from __future__ import annotations
-
 import contextlib
 import http.client
 import itertools

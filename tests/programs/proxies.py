@@ -1,7 +1,5 @@
 """HAProxy and nginx, configured as in the guide but without retries, and a load on each."""
 
-from __future__ import annotations
-
 import contextlib
 import re
 import shlex

@@ -1,7 +1,5 @@
 """The three machines of docs/tutorials/web-team.md, and a registry and visitors on a fourth."""
 
-from __future__ import annotations
-
 import collections
 import contextlib
 import http.client

@@ -1,7 +1,5 @@
 """The images of docs/tutorials/web-team.md, made of this machine's programs."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

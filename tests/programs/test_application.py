@@ -1,7 +1,5 @@
 """Follows docs/tutorials/web-team.md with the page's own commands, under load and with faults."""
 
-from __future__ import annotations
-
 import contextlib
 import signal
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """`zlayerd import` with the real Compose, and without an engine."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import stat
@@ -14,7 +12,7 @@ from tests.cluster.containers.registry import Registry
 from tests.ports import free_port
 from tests.requirements import require
 from tests.unit.cli.running import Done, Zlayerd
-from tests.unit.client.compose.projects import SAMPLE
+from tests.unit.compose.projects import SAMPLE
 
 
 @pytest.fixture
@@ -34,7 +32,8 @@ def zlayerd(
 
 
 def test_importing_the_sample_gives_the_recorded_output(zlayerd: Zlayerd):
-    done = zlayerd("import", "compose.yaml", "--out", "app.yaml", "--secrets", "passwords")
+    options = ("--host-network", "--out", "app.yaml", "--secrets", "passwords")
+    done = zlayerd("import", "compose.yaml", *options)
     assert Path("app.yaml").read_text() == (SAMPLE / "imported.txt").read_text()
     assert "  shop-mail-token: the variable MAIL_TOKEN (no value here)" in done.err
     password = Path("passwords/shop-db-password")
@@ -88,15 +87,16 @@ def test_a_bad_lock_file_is_refused(zlayerd: Zlayerd, text: str, problem: str):
     assert (done.out, Path("zlayer-import.lock").read_text()) == ("", text)
 
 
-def test_a_lock_file_that_can_not_be_written_gets_a_warning(zlayerd: Zlayerd):
+def test_a_lock_file_that_can_not_be_written_is_an_error(zlayerd: Zlayerd):
     Path("zlayer-import.lock").symlink_to("missing/file")
-    assert "warning: zlayer-import.lock can't be written" in import_with_key(zlayerd, "mail").err
+    done = import_with_key(zlayerd, "mail", code=1)
+    assert ("zlayer-import.lock can't be written" in done.err, done.out) == (True, "")
 
 
 def test_the_output_goes_to_standard_output_and_the_notes_do_not(zlayerd: Zlayerd):
     Path("a.yaml").write_text("services: {a: {image: a, user: $WHO, environment: {PW: x$hush}}}")
     Path("a.override.yaml").touch()
-    done = zlayerd("import", "a.yaml")
+    done = zlayerd("import", "--host-network", "a.yaml")
     assert done.out.startswith("name: a\nimage: a\n")
     assert "a.override.yaml: not read" in done.err
     assert "variables (WHO, one inside a value): not set" in done.err
@@ -116,12 +116,12 @@ def test_private_networks_publish_what_compose_does(zlayerd: Zlayerd):
             extra_hosts: [host.docker.internal:host-gateway]
             ports: [22:22, 127.0.0.1:81-82:91-92/udp, 3000, "[::1]:83:83"]
     """)
-    done = zlayerd("import", "--network", "--offline", "a.yaml")
+    assert "--allow-outbound db" in zlayerd("import", "--offline", "a.yaml", code=1).err
+    done = zlayerd("import", "--offline", "--allow-outbound", "db", "a.yaml")
     db, web = yaml.safe_load_all(done.out)
     assert (db["network"], db["aliases"], "publish" in db) == ("shop_back", ["store"], False)
     assert web["network"] == ["shop", "shop_back"]
     assert web["publish"] == ["22:22", "127.0.0.1:81-82:91-92/udp"]
-    assert "networks.internal (back)" in done.err
     assert "extra_hosts" not in done.err
 
 

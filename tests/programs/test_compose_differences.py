@@ -3,8 +3,6 @@
 Add a new key or spelling to `compose_files/`, and state its equivalent in `compose_comparison`.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import json
 import subprocess
@@ -15,9 +13,13 @@ import yaml
 
 from tests.programs.compose_comparison import Comparison
 from tests.requirements import require
-from zlayer_native.client.compose.importing import import_project
-from zlayer_native.client.compose.reading import read_project
+from zlayer_native.compose.choices import Choices
+from zlayer_native.compose.importing import import_project
+from zlayer_native.compose.reading import read_project
 from zlayer_native.errors import ConfigError
+from zlayer_native.model.jobs.declaration import Job
+from zlayer_native.model.services import Service
+from zlayer_native.model.services.refusals import refusals
 
 FILES = Path(__file__).with_name("compose_files")
 VARIABLES = {"GREETING": "good day", "SHOP_TOKEN": "hush$token"}
@@ -42,7 +44,8 @@ def comparisons(file: Path) -> dict[str, Comparison]:
     project = read_project([file], profiles=["tools"])
     results = {}
     for network in ("private", "host"):
-        imported = import_project(project, is_private=network == "private")
+        choices = Choices(outbound=[*model["services"]])
+        imported = import_project(project, is_private=network == "private", choices=choices)
         documents = {document["name"]: document for document in yaml.safe_load_all(imported.text())}
         secrets = {secret.name: secret.value for secret in imported.secrets}
         notes = [*imported.notes, *imported.exposed]
@@ -58,6 +61,14 @@ def test_every_difference_from_compose_is_named(name: str):
         for difference in comparison.unnamed_differences()
     ]
     assert not unnamed, "\n".join(unnamed)
+
+
+@pytest.mark.parametrize("name", ["keys", "mounts", "networks", "spellings"])
+def test_apply_refuses_nothing_that_is_imported(name: str):
+    for comparison in comparisons(FILES / f"{name}.yaml").values():
+        for document in comparison.documents.values():
+            model = Job if document.get("kind") == "job" else Service
+            assert refusals(model(**document)) == [], document["name"]
 
 
 @pytest.mark.parametrize(

@@ -1,7 +1,5 @@
 """Daemons and commands on conda-forge's newest Python, which is built for an old C library."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

@@ -9,6 +9,7 @@ from importlib import metadata
 from pathlib import Path
 from types import SimpleNamespace
 
+import httpx
 import psutil
 import pytest
 from cryptography import x509
@@ -117,6 +118,25 @@ def test_a_worker_has_the_settings_of_its_caller_and_is_replaced(notebook, api):
     notebook("os.kill(*client.run(os.getppid).values(), 9)")
     eventually(lambda: api.jobs.get(worker).run.run == 2, within=WAIT, what="it is replaced")
     assert notebook(cell) == "hunter2"
+
+
+def test_the_dashboard_admits_only_its_link(notebook):
+    notebook(f"cluster = ZlayerCluster(1, {INSTALLED}); client = cluster.get_client()")
+    notebook("client.wait_for_workers(1)")
+    link = httpx.URL(notebook("print(cluster.dashboard_link)")).copy_with(path="/json/counts.json")
+    bare = link.copy_with(query=None)
+    with httpx.Client(trust_env=False, timeout=WAIT) as browser:
+        assert browser.get(bare).status_code == 403
+        assert browser.get(bare, params={"token": "wrong"}).status_code == 403
+        assert browser.get(link).json()["workers"] == 1
+        assert browser.get(bare).status_code == 200
+        port = notebook(
+            "print(*client.run(lambda dask_worker: dask_worker.http_server.port).values())"
+        )
+        worker = httpx.URL(f"http://127.0.0.1:{port}/health")
+        assert browser.get(worker).status_code == 200
+        browser.cookies.clear()
+        assert browser.get(worker).status_code == 403
 
 
 def test_the_certificate_is_valid_despite_any_clock_skew():

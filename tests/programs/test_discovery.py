@@ -1,7 +1,5 @@
 """Endpoints as their users see them: the command line, Python, dig, Prometheus' list, proxies."""
 
-from __future__ import annotations
-
 import contextlib
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """The guide to Django with PostgreSQL, on `dev` and then on a cluster of its own."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

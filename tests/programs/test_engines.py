@@ -4,8 +4,6 @@ The machines are network namespaces without a route to anything but each other. 
 the workers' PATH, in place of the examples' `requirements`.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

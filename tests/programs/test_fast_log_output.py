@@ -1,7 +1,5 @@
 """Following the log of a program that writes 5 MB a second loses and repeats no line."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 

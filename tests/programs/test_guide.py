@@ -1,7 +1,5 @@
 """The guides show the files that the tests run."""
 
-from __future__ import annotations
-
 import re
 import tomllib
 

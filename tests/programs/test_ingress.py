@@ -1,7 +1,5 @@
 """Traefik, run from the file of `zlayerd ingress print`: docs/guides/routes.md."""
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import hashlib
@@ -98,12 +96,12 @@ def test_paths_are_served_with_a_certificate_from_secrets(tmp_path: Path) -> Non
         make_certificate(tmp_path, 2)
         operator.zlayerd("secret", "put", "cert", str(tmp_path / "2.crt"))
 
-        def is_rolled_back() -> bool:
-            phase: str = operator.call("GET", "services/ingress").json()["phase"]
+        def has_failed() -> bool:
+            service = operator.call("GET", "services/ingress").json()
             assert get("/") == "web 1", "half a renewal has interrupted visitors"
-            return phase == "rolled_back"
+            return "repair_failure" in service
 
-        eventually(is_rolled_back, within=PATIENCE, what="the rollback")
+        eventually(has_failed, within=PATIENCE, what="the mismatch")
 
 
 #: Answers with what a proxy says of its client.

@@ -1,7 +1,5 @@
 """A route to replicas in a network, through Traefik on a node that has none of them."""
 
-from __future__ import annotations
-
 import socket
 
 import pytest

@@ -1,7 +1,5 @@
 """Addresses, endpoints and names on several machines: with a balancer, NAT, breaks and dnsmasq."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import json

@@ -1,7 +1,5 @@
 """Follows docs/guides/nightly-backup.md: the server and the database's machine are both lost."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

@@ -1,7 +1,5 @@
 """Follows examples/own-proxy/README.md on six machines, with the page's own commands and files."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import shutil

@@ -1,7 +1,5 @@
 """The manual's way to change a database's password: no connection fails, whatever the outcome."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil
@@ -30,7 +28,7 @@ PREPARE, CHANGE = re.findall(r"```sh\n(.*?)```", PAGE, re.DOTALL)
 DATABASE = """
 initdb --no-sync --auth=trust -D $VOLUME_DATA
 printf 'local all postgres trust\\nlocal all all scram-sha-256\\n' >$VOLUME_DATA/pg_hba.conf
-printf "create role shop login password 'first'\\ncreate database shop owner shop\\n" |
+printf "create role shop login password '$FIRST'\\ncreate database shop owner shop\\n" |
     postgres --single -D $VOLUME_DATA postgres
 exec postgres -D $VOLUME_DATA -h '' -k $PGHOST -F
 """
@@ -65,11 +63,13 @@ def test_no_connection_fails_and_the_old_password_stops_working(
             log.write_text("")
             eventually(lambda: role in log.read_text().split(), within=LONG_PATIENCE, what=role)
 
+        api.secrets.put("first-password", "first")
         operator.deploy(
             "db",
             user=Postgres.user,
             exec=["sh", "-ec", DATABASE],
             env=env,
+            env_from_secret={"FIRST": "first-password"},
             volumes={"data": {}},
             health={"exec": ["psql", "-Xc", "select"], "every": "2s", "timeout": "30s"},
             stop={"signal": "SIGINT"},
@@ -91,7 +91,7 @@ def test_no_connection_fails_and_the_old_password_stops_working(
         swapped = CHANGE.replace("old=shop new=shop_b", "old=shop_b new=shop_a")
         assert (done := shell(swapped)).returncode == 0, done.stderr
         wait_for_request("shop_a")
-        assert operator.service("api").version == 3
+        assert operator.service("api").version == 1
 
         # A version that can't start with the new values: the old login has to stay.
         api.services.wait(
@@ -108,7 +108,7 @@ def test_no_connection_fails_and_the_old_password_stops_working(
             LONG_PATIENCE,
         )
         failed = shell(CHANGE.replace("old=shop ", "old=shop_a "))
-        assert (failed.returncode, "picky was rolled back" in failed.stderr) == (3, True), failed
+        assert (failed.returncode, "picky does not start" in failed.stderr) == (3, True), failed
         roles = "select rolname from pg_authid where rolpassword is not null order by 1"
         assert shell(f"psql -U postgres -XAtc '{roles}'").stdout.split() == ["shop_a", "shop_b"]
         with pytest.raises(RolloutFailed, match="picky"):

@@ -1,7 +1,5 @@
 """PostgreSQL under writes loses no row while its volume is moved, restored or lost."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import os

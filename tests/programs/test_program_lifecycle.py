@@ -1,7 +1,5 @@
 """Each program through start, update, drain, a killed daemon and removal, with clients at work."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

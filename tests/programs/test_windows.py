@@ -1,7 +1,5 @@
 """The wheel for Windows, in Windows' Python under Wine, with a Linux cluster on loopback."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import pty

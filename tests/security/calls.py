@@ -1,7 +1,5 @@
 """Calls of the Enrollment service that the honest client would not make."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import AsyncIterator
 from typing import Any
@@ -10,14 +8,14 @@ import grpc
 import grpc.aio
 
 from tests.patience import PATIENCE
-from tests.unit.node.enroll.cluster import RunningCluster
+from tests.unit.node.admission.cluster import RunningCluster
 from zlayer_native._proto.zlayer.cluster.v1 import enrollment_pb2 as pb
-from zlayer_native.node.enroll.dial import Trust, open_channel
-from zlayer_native.node.identity import profiles, proof
-from zlayer_native.node.identity.certificate import parse_pem
-from zlayer_native.node.identity.csr import new_csr
-from zlayer_native.node.identity.keys import load_key, new_key
-from zlayer_native.node.identity.store import Identity
+from zlayer_native.enrollment.dial import Trust, open_channel
+from zlayer_native.identity import profiles, proof
+from zlayer_native.identity.certificate import parse_pem
+from zlayer_native.identity.csr import new_csr
+from zlayer_native.identity.keys import load_key, new_key
+from zlayer_native.identity.store import Identity
 
 METHODS = "/zlayer.cluster.v1.EnrollmentService/"
 

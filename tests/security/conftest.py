@@ -1,11 +1,9 @@
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from pathlib import Path
 
 import pytest
 
-from tests.unit.node.enroll.cluster import RunningCluster, running_cluster
+from tests.unit.node.admission.cluster import RunningCluster, running_cluster
 
 
 @pytest.fixture

@@ -1,7 +1,5 @@
 """Builds the requests and certificates that nobody honest would send, byte by byte."""
 
-from __future__ import annotations
-
 import datetime
 from typing import Any
 

@@ -1,14 +1,12 @@
 """The least HTTP/2 that a hostile client needs: frames with any content over TLS of any version."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import ssl
 from collections.abc import AsyncIterator
 
-from tests.unit.node.enroll.cluster import RunningCluster
-from zlayer_native.node.identity.names import join_name
+from tests.unit.node.admission.cluster import RunningCluster
+from zlayer_native.identity.names import join_name
 
 PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 DATA, HEADERS, RST_STREAM, SETTINGS, GOAWAY = 0, 1, 3, 4, 7

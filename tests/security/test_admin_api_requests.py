@@ -3,8 +3,6 @@
 Also T32, T33. Every route with every scope is in `tests/unit/api`; here is what goes over the wire.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """S3: any change to a join token makes it invalid, and rejecting it is cheap."""
 
-from __future__ import annotations
-
 import base64
 import string
 import time
@@ -14,14 +12,14 @@ from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from tests.security.calls import Refusal, register
-from tests.unit.node.enroll.cluster import RunningCluster
-from tests.unit.node.identity.token_claims import claims
+from tests.unit.identity.token_claims import claims
+from tests.unit.node.admission.cluster import RunningCluster
 from zlayer_native.errors import TokenInvalid
-from zlayer_native.node.identity import profiles
-from zlayer_native.node.identity import token as token_module
-from zlayer_native.node.identity.authority import Authority
-from zlayer_native.node.identity.certificate import parse_pem
-from zlayer_native.node.identity.token import decode, encode
+from zlayer_native.identity import profiles
+from zlayer_native.identity import token as token_module
+from zlayer_native.identity.authority import Authority
+from zlayer_native.identity.certificate import parse_pem
+from zlayer_native.identity.token import decode, encode
 
 NOW = int(time.time())
 ALPHABET = string.ascii_letters + string.digits + "-_"

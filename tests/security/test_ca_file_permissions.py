@@ -1,7 +1,5 @@
 """S16: a server does not start with a CA that others could have read or swapped. Also T18."""
 
-from __future__ import annotations
-
 import ctypes
 import json
 import os
@@ -16,8 +14,8 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 
 from zlayer_native.errors import IdentityError
-from zlayer_native.node.identity.authority import Authority
-from zlayer_native.node.identity.keys import key_pem, load_key, new_key
+from zlayer_native.identity.authority import Authority
+from zlayer_native.identity.keys import key_pem, load_key, new_key
 
 
 @pytest.fixture
@@ -178,7 +176,7 @@ def test_s16_the_private_key_is_nowhere_but_in_its_file(folder: Path) -> None:
 def test_t18_a_hardened_process_leaves_no_core_dump() -> None:
     program = (
         "import ctypes, resource\n"
-        "from zlayer_native.node.identity.hardening import forbid_core_dumps\n"
+        "from zlayer_native.identity.hardening import forbid_core_dumps\n"
         "print(forbid_core_dumps(), resource.getrlimit(resource.RLIMIT_CORE),"
         " ctypes.CDLL(None).prctl(3, 0, 0, 0, 0))\n"
     )

@@ -3,8 +3,6 @@
 They are signed with the cluster's own CA key, so that nothing else is wrong with them.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import ssl
@@ -20,9 +18,9 @@ from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from tests.boundary.real_core import RealCore, real_core
 from tests.security import forge
-from zlayer_native.node.identity import profiles
-from zlayer_native.node.identity.keys import load_key, new_key
-from zlayer_native.node.identity.names import member_uri, server_name
+from zlayer_native.identity import profiles
+from zlayer_native.identity.keys import load_key, new_key
+from zlayer_native.identity.names import member_uri, server_name
 
 Role = Literal["worker", "server"]
 ROLES: tuple[Role, ...] = ("worker", "server")

@@ -1,7 +1,5 @@
 """S14: a certificate is renewed on proof of its key, on nothing else. Also T13, T14 and T14b."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import shutil
@@ -12,16 +10,16 @@ from typing import Any
 import pytest
 
 from tests.security.calls import Refusal, nonce, register, renew, renewal
-from tests.unit.node.enroll.cluster import QUICK_RETRY, RunningCluster, running_cluster
+from tests.unit.node.admission.cluster import QUICK_RETRY, RunningCluster, running_cluster
+from zlayer_native.enrollment import client
 from zlayer_native.errors import EnrollmentError, IdentityError, NotLeader, ProofRefused
-from zlayer_native.node.enroll import client
-from zlayer_native.node.enroll.service import EnrollmentPolicy
-from zlayer_native.node.identity import profiles, proof
-from zlayer_native.node.identity.authority import Authority
-from zlayer_native.node.identity.certificate import check_worker, parse_pem
-from zlayer_native.node.identity.csr import new_csr
-from zlayer_native.node.identity.keys import key_pem, load_key, new_key
-from zlayer_native.node.identity.store import Identity, IdentityStore
+from zlayer_native.identity import profiles, proof
+from zlayer_native.identity.authority import Authority
+from zlayer_native.identity.certificate import check_worker, parse_pem
+from zlayer_native.identity.csr import new_csr
+from zlayer_native.identity.keys import key_pem, load_key, new_key
+from zlayer_native.identity.store import Identity, IdentityStore
+from zlayer_native.node.admission.service import EnrollmentPolicy
 
 
 @pytest.fixture

@@ -1,7 +1,5 @@
 """The table of `README.md`: every row is there, and each of its files has a test of the row."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

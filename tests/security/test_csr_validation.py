@@ -1,7 +1,5 @@
 """S8, S9: a CSR must hold a fresh P-256 key; a CSR that asks for more is rejected."""
 
-from __future__ import annotations
-
 import hashlib
 import ipaddress
 import random
@@ -19,11 +17,11 @@ from hypothesis import strategies as st
 
 from tests.security import forge
 from tests.security.calls import Refusal, register
-from tests.unit.node.enroll.cluster import RunningCluster
+from tests.unit.node.admission.cluster import RunningCluster
 from zlayer_native.errors import InvalidRequest
-from zlayer_native.node.identity.certificate import check_worker, parse
-from zlayer_native.node.identity.csr import CSR_BYTES_MAX, check_csr, new_csr
-from zlayer_native.node.identity.keys import key_hash, load_key, new_key
+from zlayer_native.identity.certificate import check_worker, parse
+from zlayer_native.identity.csr import CSR_BYTES_MAX, check_csr, new_csr
+from zlayer_native.identity.keys import key_hash, load_key, new_key
 
 KEY = new_key()
 GOOD = forge.csr(KEY)

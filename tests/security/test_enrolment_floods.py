@@ -1,7 +1,5 @@
 """S21: junk makes no log entries, floods are shed, and told when to come back. Also T30."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from pathlib import Path
@@ -11,14 +9,14 @@ import pytest
 
 from tests.boundary.real_core import real_core
 from tests.security.calls import Refusal, nonce, register
-from tests.unit.node.enroll.cluster import QUICK_RETRY, RunningCluster, running_cluster
+from tests.unit.node.admission.cluster import QUICK_RETRY, RunningCluster, running_cluster
+from zlayer_native.enrollment.client import enroll
 from zlayer_native.errors import CoreStopped, EnrollmentError, LimitReached, NoLeader, Overloaded
-from zlayer_native.node.enroll import admission
-from zlayer_native.node.enroll.client import enroll
-from zlayer_native.node.enroll.service import EnrollmentPolicy
-from zlayer_native.node.identity.csr import new_csr
-from zlayer_native.node.identity.keys import new_key
-from zlayer_native.node.identity.store import IdentityStore
+from zlayer_native.identity.csr import new_csr
+from zlayer_native.identity.keys import new_key
+from zlayer_native.identity.store import IdentityStore
+from zlayer_native.node.admission import admission
+from zlayer_native.node.admission.service import EnrollmentPolicy
 
 
 async def test_s21_junk_makes_no_log_entry(cluster: RunningCluster) -> None:
@@ -52,7 +50,7 @@ async def test_s21_the_checks_come_in_their_order(
 
     signer, state, service = cluster.authority.token_signer, cluster.state, cluster.service
     monkeypatch.setattr(service._rate, "take", noted("rate", service._rate.take))
-    monkeypatch.setattr(signer, "verify_with_format", noted("signature", signer.verify_with_format))
+    monkeypatch.setattr(signer, "verify", noted("signature", signer.verify))
     monkeypatch.setattr(state, "token", noted("record", state.token))
     monkeypatch.setattr(admission, "check_labels", noted("labels", admission.check_labels))
     monkeypatch.setattr(admission, "check_csr", noted("csr", admission.check_csr))

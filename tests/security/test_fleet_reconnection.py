@@ -1,7 +1,5 @@
 """S22: a server is killed and started again; its whole fleet is back, nobody is called dead."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """S17: labels and names outside the token's bounds, or outside any bounds. Also T8, T34 and T36."""
 
-from __future__ import annotations
-
 import logging
 from pathlib import Path
 from typing import Any
@@ -11,15 +9,15 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from tests.security.calls import Refusal, raw, register
-from tests.unit.node.enroll.cluster import QUICK_RETRY, RunningCluster
+from tests.unit.node.admission.cluster import QUICK_RETRY, RunningCluster
 from zlayer_native._proto.zlayer.cluster.v1 import enrollment_pb2 as pb
+from zlayer_native.enrollment.client import Machine, enroll
+from zlayer_native.enrollment.rpc_status import printable
 from zlayer_native.errors import EnrollmentError, InvalidRequest, LabelNotPermitted
-from zlayer_native.node.enroll.admission import check_description, check_labels
-from zlayer_native.node.enroll.client import Machine, enroll
-from zlayer_native.node.enroll.rpc_status import printable
-from zlayer_native.node.identity.csr import new_csr
-from zlayer_native.node.identity.keys import new_key
-from zlayer_native.node.identity.store import IdentityStore
+from zlayer_native.identity.csr import new_csr
+from zlayer_native.identity.keys import new_key
+from zlayer_native.identity.store import IdentityStore
+from zlayer_native.node.admission.admission import check_description, check_labels
 
 BOUNDS: dict[str, Any] = {"labels": {"zone": "a"}, "labels_allowed": ["disk"]}
 
@@ -106,7 +104,7 @@ def test_s17_ten_thousand_labels_are_refused() -> None:
 def test_s17_no_text_gets_past_the_bounds(labels: dict[str, str]) -> None:
     try:
         check_labels(labels, BOUNDS)
-    except (LabelNotPermitted, InvalidRequest):
+    except LabelNotPermitted, InvalidRequest:
         return
     assert set(labels) <= {"zone", "disk"}
     assert labels.get("zone", "a") == "a"

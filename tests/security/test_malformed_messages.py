@@ -1,7 +1,5 @@
 """S18: messages that are too long, compressed, malformed or lie. Also T23 to T25."""
 
-from __future__ import annotations
-
 import asyncio
 import gzip
 import ssl
@@ -26,12 +24,12 @@ from tests.security.http2 import (
     request_headers,
     until_over,
 )
-from tests.unit.node.enroll.cluster import RunningCluster
+from tests.unit.node.admission.cluster import RunningCluster
 from zlayer_native._proto.zlayer.cluster.v1 import enrollment_pb2 as pb
 from zlayer_native.errors import InvalidRequest
-from zlayer_native.node.enroll.service import MESSAGE_BYTES_MAX, _parse
-from zlayer_native.node.identity.csr import new_csr
-from zlayer_native.node.identity.keys import new_key
+from zlayer_native.identity.csr import new_csr
+from zlayer_native.identity.keys import new_key
+from zlayer_native.node.admission.service import MESSAGE_BYTES_MAX, _parse
 
 
 @pytest.mark.parametrize("length", [MESSAGE_BYTES_MAX + 1, 60_000])
@@ -244,7 +242,7 @@ def test_s18_bad_utf_8_is_malformed_for_the_pure_python_parser_too(monkeypatch) 
     monkeypatch.setenv("PROTOCOL_BUFFERS_PYTHON_IMPLEMENTATION", "python")
     content = pb.RegisterRequest(bootstrap_token="?").SerializeToString().replace(b"?", b"\xff")
     program = (
-        "from zlayer_native.node.enroll.service import _parse, pb;"
+        "from zlayer_native.node.admission.service import _parse, pb;"
         f"_parse(pb.RegisterRequest, {content!r})"
     )
     done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True)

@@ -1,7 +1,5 @@
 """Tokens during a rotation of the CA, and the keys of a stolen server: ADR 0023."""
 
-from __future__ import annotations
-
 import base64
 import time
 from dataclasses import asdict
@@ -10,13 +8,13 @@ from typing import Any
 
 import pytest
 
-from tests.unit.node.enroll.cluster import RunningCluster
+from tests.unit.node.admission.cluster import RunningCluster
 from zlayer_native.errors import TokenInvalid
+from zlayer_native.identity import token as token_module
+from zlayer_native.identity.authority import Authority
+from zlayer_native.identity.token import decode
+from zlayer_native.node.admission.token_validator import TokenValidator
 from zlayer_native.node.cluster.ca_rotation import apply_stage
-from zlayer_native.node.enroll.token_validator import TokenValidator
-from zlayer_native.node.identity import token as token_module
-from zlayer_native.node.identity.authority import Authority
-from zlayer_native.node.identity.token import decode
 
 
 class Rotation:

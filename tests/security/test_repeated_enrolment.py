@@ -1,7 +1,5 @@
 """S2: repeating an enrolment with the same key costs no second token use; a new key does."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 from typing import Any
@@ -9,14 +7,14 @@ from typing import Any
 import pytest
 
 from tests.security.calls import Refusal, register
-from tests.unit.node.enroll.cluster import QUICK_RETRY, RunningCluster, both_ways, listening
+from tests.unit.node.admission.cluster import QUICK_RETRY, RunningCluster, both_ways, listening
+from zlayer_native.enrollment.client import enroll
+from zlayer_native.enrollment.retry import RetryPolicy
 from zlayer_native.errors import EnrollmentError
-from zlayer_native.node.enroll.client import enroll
-from zlayer_native.node.enroll.retry import RetryPolicy
-from zlayer_native.node.identity.certificate import check_worker
-from zlayer_native.node.identity.csr import new_csr
-from zlayer_native.node.identity.keys import new_key
-from zlayer_native.node.identity.store import IdentityStore
+from zlayer_native.identity.certificate import check_worker
+from zlayer_native.identity.csr import new_csr
+from zlayer_native.identity.keys import new_key
+from zlayer_native.identity.store import IdentityStore
 
 
 async def test_s2_the_same_key_gets_the_same_id_and_a_fresh_certificate(

@@ -1,7 +1,5 @@
 """S27: tokens and keys are in no log, no error and no repr, whatever goes wrong. Also T35."""
 
-from __future__ import annotations
-
 import base64
 import logging
 import pickle
@@ -13,16 +11,16 @@ from typing import Any
 import pytest
 
 from tests.security.calls import nonce, raw, register, renew, renewal
-from tests.unit.node.enroll.cluster import QUICK_RETRY, RunningCluster
+from tests.unit.node.admission.cluster import QUICK_RETRY, RunningCluster
 from zlayer_native._proto.zlayer.cluster.v1 import enrollment_pb2 as pb
-from zlayer_native.node.enroll.admission import WorkerJoinRequest
-from zlayer_native.node.enroll.client import Expectation, Machine, enroll
-from zlayer_native.node.enroll.client import renew as client_renew
-from zlayer_native.node.identity import profiles
-from zlayer_native.node.identity.csr import new_csr
-from zlayer_native.node.identity.keys import key_pem, load_key, new_key
-from zlayer_native.node.identity.store import Identity, IdentityStore
-from zlayer_native.node.identity.token import decode
+from zlayer_native.enrollment.client import Expectation, Machine, enroll
+from zlayer_native.enrollment.client import renew as client_renew
+from zlayer_native.identity import profiles
+from zlayer_native.identity.csr import new_csr
+from zlayer_native.identity.keys import key_pem, load_key, new_key
+from zlayer_native.identity.store import Identity, IdentityStore
+from zlayer_native.identity.token import decode
+from zlayer_native.node.admission.admission import WorkerJoinRequest
 
 #: Characters of a secret that must not be seen together.
 STRETCH = 16

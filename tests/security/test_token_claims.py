@@ -1,7 +1,5 @@
 """S4, S5, S6: well-formed join tokens that must still be rejected."""
 
-from __future__ import annotations
-
 import json
 import secrets
 import time
@@ -12,15 +10,15 @@ import pytest
 from cryptography.hazmat.primitives.asymmetric import ed25519
 
 from tests.security.calls import Refusal, register
-from tests.unit.node.enroll.cluster import RunningCluster
+from tests.unit.node.admission.cluster import RunningCluster
 from zlayer_native.api import ApiOptions
 from zlayer_native.errors import TokenInvalid
+from zlayer_native.identity import claims as claims_module
+from zlayer_native.identity import token as token_module
+from zlayer_native.identity.authority import Authority
+from zlayer_native.identity.claims import SignedClaims
+from zlayer_native.identity.token import decode, encode
 from zlayer_native.node.config import WorkerTierServer
-from zlayer_native.node.identity import claims as claims_module
-from zlayer_native.node.identity import token as token_module
-from zlayer_native.node.identity.authority import Authority
-from zlayer_native.node.identity.claims import SignedClaims
-from zlayer_native.node.identity.token import decode, encode
 
 NOW = int(time.time())
 GOOD = {

@@ -4,8 +4,6 @@ One server here: what a leader's failover adds belongs to the replicated log. Te
 in the middle of their commits; then ten thousand keys try, those of before among them. Also T4.
 """
 
-from __future__ import annotations
-
 import random
 import signal
 import subprocess

@@ -4,8 +4,6 @@ Every impostor records what it gets, in clear where TLS came about: no part of t
 it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import contextlib
@@ -24,20 +22,20 @@ from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from tests.patience import PATIENCE
 from tests.security import forge
-from tests.unit.node.enroll.cluster import QUICK_RETRY, RunningCluster, both_ways, listening
-from tests.unit.node.identity.token_claims import claims
+from tests.unit.identity.token_claims import claims
+from tests.unit.node.admission.cluster import QUICK_RETRY, RunningCluster, both_ways, listening
 from zlayer_native._proto.zlayer.cluster.v1 import enrollment_pb2 as pb
 from zlayer_native._proto.zlayer.cluster.v1 import enrollment_pb2_grpc as rpc
+from zlayer_native.enrollment.client import Expectation, check_expectation, enroll, renew
+from zlayer_native.enrollment.dial import Trust, check_server, open_channel
+from zlayer_native.enrollment.retry import RetryPolicy, WrongServer
 from zlayer_native.errors import EnrollmentError
-from zlayer_native.node.enroll.client import Expectation, check_expectation, enroll, renew
-from zlayer_native.node.enroll.dial import Trust, check_server, open_channel
-from zlayer_native.node.enroll.retry import RetryPolicy, WrongServer
-from zlayer_native.node.identity import profiles
-from zlayer_native.node.identity.authority import Authority
-from zlayer_native.node.identity.keys import key_pem, new_key
-from zlayer_native.node.identity.names import join_name
-from zlayer_native.node.identity.store import IdentityStore
-from zlayer_native.node.identity.token import decode
+from zlayer_native.identity import profiles
+from zlayer_native.identity.authority import Authority
+from zlayer_native.identity.keys import key_pem, new_key
+from zlayer_native.identity.names import join_name
+from zlayer_native.identity.store import IdentityStore
+from zlayer_native.identity.token import decode
 
 CHUNK = 24
 

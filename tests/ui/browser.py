@@ -1,11 +1,10 @@
 """Debian's Chromium, driven by Playwright, and a tab of the dashboard in it."""
 
-from __future__ import annotations
-
 import contextlib
 import shutil
 from collections.abc import Callable, Iterator
 from importlib.resources import files
+from typing import Any
 
 from playwright.sync_api import Browser, ConsoleMessage, Locator, Route, expect, sync_playwright
 
@@ -61,8 +60,10 @@ def sign_in_link(server: OneServer, **options: str) -> str:
 class Tab:
     """A page with storage of its own. It notes errors of scripts and of the security policy."""
 
-    def __init__(self, browser: Browser) -> None:
-        self.context = browser.new_context(viewport=WIDE, timezone_id="UTC", locale="en-GB")
+    def __init__(self, browser: Browser, **options: Any) -> None:
+        self.context = browser.new_context(
+            viewport=WIDE, timezone_id="UTC", locale="en-GB", **options
+        )
         self.context.set_default_timeout(PATIENCE * 1000)
         self.page = self.context.new_page()
         self.errors: list[str] = []

@@ -1,7 +1,5 @@
 """Takes the README's screenshot of a real cluster: `python -m tests.ui.picture FILE`."""
 
-from __future__ import annotations
-
 import sys
 import tempfile
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A real cluster for the dashboard to show: three servers, some workers, services and jobs."""
 
-from __future__ import annotations
-
 import contextlib
 import sys
 from collections.abc import Iterator, Sequence
@@ -15,7 +13,7 @@ from tests.ports import free_ports_for_replicas
 
 _WITH_CORES = """
 import runpy
-from zlayer_native.node.enroll import profile
+from zlayer_native.enrollment import profile
 profile.usable_cores = lambda: {}
 runpy.run_module("zlayer_native.cli", run_name="__main__")
 """

@@ -4,8 +4,6 @@ Usage: `server_with_python_api.py SOCKET ARGUMENTS…`. The answer is JSON: for 
 verdicts by name.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json
@@ -41,7 +39,7 @@ def main() -> None:
                 writer.write(json.dumps(found, default=vars).encode())
 
         operated = await start_server(*args, **more)
-        cluster = CoreCluster(operated, administration=None)
+        cluster = CoreCluster(operated)
         listening = await asyncio.start_unix_server(answer, f"\0{path}")
         operated.server.exits.callback(listening.close)
         return operated

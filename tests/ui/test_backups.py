@@ -1,7 +1,5 @@
 """The page of the servers shows the newest scheduled backup, and a schedule that fails."""
 
-from __future__ import annotations
-
 import re
 from contextlib import closing
 from pathlib import Path

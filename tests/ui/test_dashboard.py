@@ -1,7 +1,5 @@
 """The dashboard in a browser, on one real cluster. Each test leaves it fit for any other."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex
@@ -218,7 +216,7 @@ def test_drain_by_click_and_its_command_works_in_a_shell(fleet, tab):
     dialog.get_by_label("Reason").fill(reason)
     expect(dialog.locator("code")).to_contain_text("--reason")
     words = shlex.split(dialog.locator("code").inner_text())
-    assert words == ["zlayerd", "node", "drain", "w1", "--reason", reason, "--keep-serving"]
+    assert words == ["zlayerd", "node", "drain", "w1", "--reason", reason]
     tab.confirm("Drain")
     expect(tab.main).to_contain_text(f"Drained. Reason: {reason}")
     assert fleet.nodes()["w1"]["replicas"] == 0

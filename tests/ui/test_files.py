@@ -1,7 +1,5 @@
 """The dashboard's files: their size, their list and their libraries."""
 
-from __future__ import annotations
-
 import gzip
 import re
 import runpy

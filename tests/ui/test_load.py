@@ -3,8 +3,6 @@
 With `LOAD_PICTURES=FOLDER`, its pages are saved there, wide and narrow, light and dark.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

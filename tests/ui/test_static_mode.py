@@ -1,7 +1,5 @@
 """The dashboard of a cluster in mode `static`."""
 
-from __future__ import annotations
-
 import contextlib
 
 import pytest

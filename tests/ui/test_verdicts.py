@@ -3,8 +3,6 @@
 With `VERDICT_PICTURES=FOLDER`, a picture of the overview in each state is saved there.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 from collections.abc import Iterator, Sequence
@@ -104,6 +102,7 @@ def services(stage: Stage) -> None:
     scene.change("POST", "services/web/rollback", {})
     scene.apply("web", health=NEVER_HEALTHY, update=quick)
     stage.shows("service web", Expected("failed", "1 of 1 ready; version 3 was rolled back"))
+    expect(stage.tab.main.locator(".heading")).to_contain_text("No alarm, but see below")
     stage.tab.show("services/web?tab=rollout")
     expect(stage.tab.row("Versions", "Version 3")).to_contain_text("rolled back")
     expect(stage.tab.row("Versions", "Version 3").get_by_role("button")).to_have_count(0)
@@ -135,9 +134,9 @@ def jobs(stage: Stage) -> None:
     assert scene.leader.cli("run", "--name", "once", "--", "sh", "-c", "exit 7").returncode == 7
     stage.shows("job once", Expected("failed", failed))
 
-    # Its lane is gone before anybody looks.
     scene.apply_job("limited", "true", resources={"memory": "100MiB", "limit": "hard"})
-    assert "hard limit not enforced (memory)" in scene.leader.cli("job", "wait", "limited").stderr
+    assert "hard is not enforced on this node" in scene.leader.cli("job", "wait", "limited").stderr
+    stage.remove("jobs/limited")
 
 
 def nodes(stage: Stage) -> None:

@@ -1,7 +1,5 @@
 """What the dashboard shows of running programs: logs, outputs, usage, GPUs and applications."""
 
-from __future__ import annotations
-
 import re
 import tarfile
 

@@ -1,7 +1,5 @@
 """Every place that shows a verdict, asked about the same thing."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """A name with two addresses, of which the first one is of no use."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import socket

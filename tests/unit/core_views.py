@@ -1,7 +1,5 @@
 """What the core shows, with every field: documents for the tests' own cores."""
 
-from __future__ import annotations
-
 import time
 from typing import Any
 

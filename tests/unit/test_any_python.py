@@ -6,8 +6,6 @@ for each in conda-forge's Python. Otherwise add the call to `_bridge/syscalls.py
 constant's number.
 """
 
-from __future__ import annotations
-
 import ast
 import re
 from collections.abc import Iterator

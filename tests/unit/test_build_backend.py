@@ -3,8 +3,6 @@
 Other systems than Linux get the client.
 """
 
-from __future__ import annotations
-
 import itertools
 import platform
 import sys
@@ -113,7 +111,7 @@ def test_the_client_has_the_metadata_of_the_wheels_for_linux(
 def _meaning(line: str) -> tuple[object, ...]:
     """maturin spells names and markers in its own way."""
     one = Requirement(line)
-    cases = itertools.product(("linux", "win32"), ("3.11", "3.14"), ("", "bench", "dask", "gpu"))
+    cases = itertools.product(("linux", "win32"), ("3.15", "3.16"), ("", "bench", "dask", "gpu"))
     keys = ("sys_platform", "python_version", "python_full_version", "extra")
     places = (dict(zip(keys, (a, b, f"{b}.0", c), strict=True)) for a, b, c in cases)
     applies = [not one.marker or one.marker.evaluate(place) for place in places]

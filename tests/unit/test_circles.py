@@ -1,7 +1,5 @@
 """`tools/circles.py` finds folders that import each other, also where no two files do."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

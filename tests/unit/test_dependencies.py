@@ -1,7 +1,5 @@
 """What pip installs: everything without an extra, and versions that the generated code accepts."""
 
-from __future__ import annotations
-
 import re
 
 from tests.installations import LEFT_OUT, OF_WORKERS, PYPROJECT, REQUIRED, ROOT
@@ -17,11 +15,6 @@ def floor(name: str) -> tuple[int, ...]:
 
 def numbers(version: str) -> tuple[int, ...]:
     return (*map(int, version.split(".")), 0, 0)[:3]
-
-
-def test_the_extras_cli_and_server_are_valid_and_add_nothing():
-    extras = PYPROJECT["project"]["optional-dependencies"]
-    assert extras["cli"] == extras["server"] == []
 
 
 def test_the_file_for_workers_has_the_bounds_of_the_package():

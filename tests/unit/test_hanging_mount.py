@@ -1,7 +1,5 @@
 """The mount that other tests rely on works, hangs, and leaves nothing behind."""
 
-from __future__ import annotations
-
 import shutil
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """The numbers in the manual's table of limits follow the constants that they name."""
 
-from __future__ import annotations
-
 import runpy
 from pathlib import Path
 

@@ -1,13 +1,13 @@
 """What `import zlayer_native` promises: every public name, and nothing heavy."""
 
-from __future__ import annotations
-
-import ast
 import importlib
 import inspect
+import pickle
 import pkgutil
+import re
 import subprocess
 import sys
+from pathlib import Path
 
 import pytest
 
@@ -17,24 +17,13 @@ from zlayer_native import errors
 HEAVY = ("grpc", "pydantic", "rich", "typer", "cryptography", "starlette", "uvicorn", "yaml")
 
 #: Packages whose code runs in the programs that embed the library.
-IN_PROGRAMS = ("blocking", "client.coordination", "client.library", "node.cluster", "node.worker")
-
-#: Names of earlier releases, and the current ones.
-RENAMED = {
-    "ClusterConfig": "ClusterMode",
-    "Entry": "KeyValue",
-    "EventsLost": "EventsCompacted",
-    "Term": "Leadership",
-}
+IN_PROGRAMS = ("blocking", "client.connection", "library", "node.cluster", "node.worker")
 
 
 def test_every_public_name_is_there():
     for name in zlayer_native.__all__:
         assert getattr(zlayer_native, name) is not None, name
-    assert set(zlayer_native.__all__) == {*dir(zlayer_native), *RENAMED}
-    for old, new in RENAMED.items():
-        assert getattr(zlayer_native, old) is getattr(zlayer_native, new)
-        assert old not in dir(zlayer_native)
+    assert set(zlayer_native.__all__) == set(dir(zlayer_native))
 
 
 CONTRACT = (
@@ -77,33 +66,49 @@ def test_programs_meet_no_other_errors():
 
 
 def test_every_public_class_names_the_package():
-    """Asked of the defining module, in a process that has not used the package's name for it."""
-    code = (
-        "import pickle, pkgutil, zlayer_native._export_table as table\n"
-        "for name, target in table.EXPORTS['zlayer_native'].items():\n"
-        "    value = pkgutil.resolve_name(target)\n"
-        "    if isinstance(value, type):\n"
-        "        assert value.__module__ == 'zlayer_native', (name, value.__module__)\n"
-        "        assert pickle.loads(pickle.dumps(value)) is value, name\n"
-    )
+    for name in zlayer_native.__all__:
+        if isinstance(value := getattr(zlayer_native, name), type):
+            assert value.__module__ == "zlayer_native", name
+            assert pickle.loads(pickle.dumps(value)) is value, name
+
+
+@pytest.mark.parametrize(
+    "below", [".blocking", ".library.blocking", ".api", ".node.config", ".model.services"]
+)
+def test_every_name_that_a_package_exports_lazily_exists(below):
+    package = importlib.import_module(f"zlayer_native{below}")
+    for name in package.__all__:
+        assert getattr(package, name) is not None, name
+
+
+@pytest.mark.parametrize("package", [zlayer_native, zlayer_native.blocking])
+def test_help_and_mocks_can_read_every_signature(package):
+    """`inspect.signature` evaluates annotations, in which a method `list` hides the built-in."""
+    for name in package.__all__:
+        if isinstance(kind := getattr(package, name), type):
+            for _, method in inspect.getmembers_static(kind, inspect.isfunction):
+                inspect.signature(method)
+
+
+def test_the_configuration_works_as_the_first_name_used():
+    code = "from zlayer_native import ClusterMode; ClusterMode.default(); ClusterMode.load(env={})"
     subprocess.run([sys.executable, "-c", code], check=True)
 
 
 @pytest.mark.parametrize(
-    "below", ["", ".blocking", ".node.cluster", ".node.config", ".model.services", ".node.worker"]
+    ("folder", "area"),
+    [
+        ("node/cluster", "cluster"),
+        ("node/admission", "enroll"),
+        ("node/worker", "worker"),
+        ("enrollment", "worker"),
+    ],
 )
-def test_a_package_exports_what_type_checkers_see(below):
-    package = importlib.import_module(f"zlayer_native{below}")
-    (block,) = (one for one in ast.parse(inspect.getsource(package)).body if type(one) is ast.If)
-    seen = [alias.asname for line in block.body for alias in line.names]
-    assert sorted(seen) == package.__all__, "run `make exports`"
-    for name in seen:
-        assert getattr(package, name) is not None, name
-
-
-def test_an_old_name_works_as_the_first_one_used():
-    code = "from zlayer_native import ClusterConfig; ClusterConfig.load(env={})"
-    subprocess.run([sys.executable, "-c", code], check=True)
+def test_loggers_stay_below_the_names_that_users_filter_on(folder, area):
+    files = Path(zlayer_native.__file__).parent.glob(f"{folder}/**/*.py")
+    names = re.findall(r"get_logger\((.*?)\)", "".join(map(Path.read_text, files)))
+    assert names
+    assert [name for name in names if not name.startswith(f'"zlayer_native.{area}.')] == []
 
 
 def test_an_unknown_name_is_an_attribute_error():

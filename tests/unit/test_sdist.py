@@ -1,7 +1,5 @@
 """The source distribution: complete, clean, and built with or without git."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys
@@ -32,7 +30,6 @@ def test_the_sdist_has_all_sources_and_is_reproducible_outside_git(tmp_path: Pat
     monkeypatch.setenv("PATH", str(Path(sys.executable).parent), prepend=":")  # For maturin.
     first = build(ROOT, tmp_path / "first")
     with tarfile.open(first) as archive:
-        archive.extraction_filter = getattr(tarfile, "data_filter", None)  # Since Python 3.11.4.
         archive.extractall(tmp_path / "unpacked")
         names = {name.partition("/")[2] for name in archive.getnames()}
     source = tmp_path / "unpacked" / first.name.removesuffix(".tar.gz")

@@ -1,7 +1,5 @@
 """`tools/source_commit.py` may run twice at once: parallel stages of the gate each build."""
 
-from __future__ import annotations
-
 import runpy
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """The page of `zlayerd`'s verbs and options, from what `--help` is made of."""
 
-from __future__ import annotations
-
 import inspect
 from collections import Counter
 from collections.abc import Iterator

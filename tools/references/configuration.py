@@ -1,7 +1,5 @@
 """The page of the configuration's keys, from the models that read it."""
 
-from __future__ import annotations
-
 import json
 
 from references.markdown import table

@@ -1,7 +1,5 @@
 """The table of the consistency of reads, from `x-consistency` in the OpenAPI document."""
 
-from __future__ import annotations
-
 import json
 import re
 

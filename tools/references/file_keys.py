@@ -1,7 +1,5 @@
 """The page of the keys of service and job files, from the models that read them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from pydantic import BaseModel

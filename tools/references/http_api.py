@@ -1,7 +1,5 @@
 """The page of the HTTP API, from its OpenAPI document."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from typing import Any

@@ -4,8 +4,6 @@ A comment directly after a number names its constant: `64 KiB<!--VALUE_BYTES_MAX
 constants of that name differ, the end of a file's path comes first: `<!--files.rs:ITEMS_MAX-->`.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from collections import defaultdict

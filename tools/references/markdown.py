@@ -1,7 +1,5 @@
 """Markdown of tables and of texts from docstrings."""
 
-from __future__ import annotations
-
 import re
 import textwrap
 from collections.abc import Iterable, Sequence

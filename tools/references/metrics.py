@@ -1,7 +1,5 @@
 """The page of a server's metrics, from what a new server answers to `GET /metrics`."""
 
-from __future__ import annotations
-
 import asyncio
 import tempfile
 from pathlib import Path
@@ -10,7 +8,6 @@ import httpx
 from prometheus_client.parser import text_string_to_metric_families
 
 from references.markdown import table
-from zlayer_native.api.messages.compat import DEPRECATED
 from zlayer_native.api.routes.usage import usage_families
 from zlayer_native.node.daemon.server_process import ServerProcess
 from zlayer_native.node.daemon.settings import resolve_config, single_server_defaults
@@ -22,8 +19,6 @@ def page() -> str:
         text = asyncio.run(_answer(Path(folder, "data")))
     rows = []
     for family in text_string_to_metric_families(text):
-        if family.documentation.startswith(DEPRECATED):
-            continue
         name = f"{family.name}_total" if family.type == "counter" else family.name
         labels = sorted({label for sample in family.samples for label in sample.labels})
         rows.append((f"`{name}`", family.type, ", ".join(labels), family.documentation))

@@ -1,8 +1,8 @@
 """The page of the Python API: what `zlayer_native` exports, with signatures and docstrings."""
 
-from __future__ import annotations
-
+import ast
 import inspect
+from annotationlib import Format
 from collections.abc import Iterator
 from pathlib import Path
 from types import FunctionType
@@ -10,12 +10,23 @@ from typing import Any
 
 import zlayer_native
 from references.markdown import docstring
-from zlayer_native._export_table import EXPORTS
 from zlayer_native.pytest_plugin import TemporaryCluster
 
-#: Headings, each with the packages that define what stands below it.
+#: The names that come first, as in the package's docstring.
+_FIRST = (
+    *("Cluster", "Client", "Lock", "Leadership", "KV", "KeyValue", "Replicated", "command"),
+    *("LockTimeout", "LockLost", "ZLayerError"),
+)
+#: The other headings, each with the packages that define what stands below it.
 _GROUPS = {
-    "Cluster, clients and workers": ("client.", "model.views", "node.cluster", "node.worker"),
+    "Clusters, workers and their views": (
+        "client.",
+        "library.",
+        "model.values",
+        "model.views",
+        "node.cluster",
+        "node.worker",
+    ),
     "Services and jobs": ("model.services", "model.jobs"),
     "Configuration": ("node.config",),
     "Leases, the Raft log and logging": ("_bridge",),
@@ -37,8 +48,13 @@ def page() -> str:
     """Return the page."""
     about = (inspect.getdoc(zlayer_native) or "").partition("\n\nPYTEST_DONT_REWRITE")[0]
     parts = [f"# Python API\n\n{docstring(about)}"]
-    targets = EXPORTS["zlayer_native"]
-    names = [name for name in dir(zlayer_native) if name not in ("__version__", "blocking")]
+    targets = _defining_modules()
+    names = [
+        name for name in dir(zlayer_native) if name not in ("__version__", "blocking", *_FIRST)
+    ]
+    parts.append("## Locks, elections and values\n\n")
+    for name in _FIRST:
+        parts += _of(name, getattr(zlayer_native, name))
     stubs = _stubs()
     for title, packages in _GROUPS.items():
         parts.append(f"## {title}\n\n")
@@ -52,11 +68,18 @@ def page() -> str:
     return "".join(parts)
 
 
+def _defining_modules() -> dict[str, str]:
+    """Return the module from which the package imports each name."""
+    nodes = ast.walk(ast.parse(inspect.getsource(zlayer_native)))
+    imports = (node for node in nodes if isinstance(node, ast.ImportFrom))
+    return {alias.name: node.module or "" for node in imports for alias in node.names}
+
+
 def _stubs() -> dict[str, Any]:
     """Return the core's classes as their stub declares them: only that has their types."""
     source = Path(zlayer_native.__file__).with_name("_native.pyi").read_text()
     declared: dict[str, Any] = {"__name__": "zlayer_native"}
-    exec(f"from __future__ import annotations\n{source}", declared)  # noqa: S102
+    exec(source, declared)  # noqa: S102
     return {name: declared[name] for name in declared["__all__"]}
 
 
@@ -83,9 +106,7 @@ def _members(cls: type) -> dict[str, Any]:
     return {
         name: value
         for name, value in found.items()
-        if isinstance(value, FunctionType | property)
-        and not name.startswith("_")
-        and not hasattr(value, "is_undocumented")
+        if isinstance(value, FunctionType | property) and not name.startswith("_")
     }
 
 
@@ -95,7 +116,7 @@ def _plain(value: Any) -> Any:
 
 def _signature(name: str, value: Any) -> str:
     try:
-        found = inspect.signature(value)
+        found = inspect.signature(value, annotation_format=Format.STRING)
     except ValueError:  # Made in Rust, without a signature.
         return ""
     parameters = [

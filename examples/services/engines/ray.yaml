@@ -1,6 +1,7 @@
 name: ray-head
 select: ray=head
 requirements: [ray==2.61.0]
+python_version: "3.14"
 # Without this file Ray queries cloud metadata services, even with usage statistics off.
 exec:
   - sh
@@ -18,6 +19,7 @@ update: {order: stop_first}
 ---
 name: ray-worker
 requirements: [ray==2.61.0]
+python_version: "3.14"
 exec: [ray, start, --block, "--address=ray-head.service.zlayer.internal:6380",
        "--node-ip-address=${REPLICA_ADDRESS}", --num-cpus=1, --object-store-memory=200000000,
        --min-worker-port=0, --max-worker-port=0, --disable-usage-stats]

@@ -1,7 +1,5 @@
 """Programs that are shipped as artifacts, and the places where they should arrive."""
 
-from __future__ import annotations
-
 import json
 import os
 import sys

@@ -1,7 +1,5 @@
 """A service's artifact is available in each mode after the servers that received it are lost."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os
@@ -116,10 +114,10 @@ async def test_a_program_ships_a_folder_to_its_single_node(tmp_path: Path) -> No
             assert not (tmp_path / "data/artifacts" / packed.sha256).exists()
             await cluster.services.apply(file)
             await asyncio.to_thread(wait_started, tmp_path, "app")
-            (tmp_path / "app/.env").touch()
-            assert (
-                "credentials: .env" in (await cluster.services.apply(file, dry_run=True)).notes[0]
-            )
+            (tmp_path / "app/.env").write_text("DB_PASSWORD=open-sesame\n")
+            with pytest.raises(zl.ConfigError, match=r"credentials: \.env"):
+                await cluster.services.apply(file, dry_run=True)
+            (tmp_path / "app/.env").unlink()
             os.truncate(tmp_path / "app/data", 1 << 40)
             with pytest.raises(zl.ArtifactError, match=r"max_size .* largest in .*app: data \("):
                 await cluster.services.apply(file)

@@ -1,7 +1,5 @@
 """Three servers store artifacts, and give a worker those of its own replicas."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import json

@@ -1,7 +1,5 @@
 """`zlayerd bench dispatch`: a small fleet is assigned replicas, and one worker runs real ones."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 

@@ -1,7 +1,5 @@
 """`zlayerd bench raft`: real server processes agree, commit, and lose their leader."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from typing import Any

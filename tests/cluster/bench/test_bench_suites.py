@@ -1,7 +1,5 @@
 """`pytest --pyargs zlayer_native.bench` works outside the checkout, with only pytest-benchmark."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

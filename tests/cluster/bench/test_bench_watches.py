@@ -1,7 +1,5 @@
 """`zlayerd bench watches`: a few workers watch values and nodes that change."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 

@@ -1,7 +1,5 @@
 """`ca cancel` and `ca advance` during a CA rotation that an unused join token blocks."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """API tokens work at every server, and the CA is rotated without losing a member."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from typing import Any

@@ -1,7 +1,5 @@
 """Servers with an encrypted CA key: start, join, rotation, and refusal without the passphrase."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

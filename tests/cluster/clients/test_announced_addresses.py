@@ -1,7 +1,5 @@
 """A client moves between servers whose host names lead nowhere."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import platform
@@ -12,7 +10,7 @@ import zlayer_native as zl
 from tests.clusters import share_authority
 from tests.patience import PATIENCE, patient
 from tests.ports import free_port
-from zlayer_native.node.worker.server_list import ServerList
+from zlayer_native.enrollment.server_list import ServerList
 
 pytestmark = pytest.mark.cluster
 

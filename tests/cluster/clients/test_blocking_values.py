@@ -1,7 +1,5 @@
 """Blocking reads and writes of values, which wait in the core and not on an event loop."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os
@@ -71,8 +69,8 @@ def test_threads_get_their_own_responses_and_errors(values: blocking.KV):
 
 
 def test_put_many_finishes_the_other_writes_before_it_raises(values: blocking.KV):
-    with pytest.raises(zl.CoreError, match="a key is text"):
-        values.put_many({7: "a", "many/in valid": "b", "many/valid": "c"})
+    with pytest.raises(zl.InvalidRequest, match="key"):
+        values.put_many({"many/in\nvalid": "b", "many/valid": "c"})
     assert [item.key for item in values.items("many/")] == ["many/valid"]
 
 

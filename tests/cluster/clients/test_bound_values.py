@@ -1,7 +1,5 @@
 """A value that is bound to a worker's lease is deleted when the lease expires, and not before."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import sys

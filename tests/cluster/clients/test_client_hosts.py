@@ -1,7 +1,5 @@
 """Clients in programs of all kinds: notebooks, several event loops, and forks."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os
@@ -104,31 +102,16 @@ _FORK = """
 
     options = json.loads(sys.argv[1])
 
-    def plain_calls(client):
-        yield lambda: client.values.get("a")
-        yield lambda: next(client.values.watch())
-        yield lambda: next(client.elect("a"))
-        yield lambda: client.lock("a").__enter__()
+    def use_plainly(client):
+        with client.lock("plain", wait=0):
+            client.values.put("forked", "1")
+        print("plain", client.lock("parents").locked())
 
-    def calls(client):
-        yield client.values.get("a")
-        yield anext(client.values.watch())
-        yield anext(client.elect("a"))
-        yield client.lock("a").acquire()
-
-    def refuse_plainly(client):
-        for call in plain_calls(client):
-            try:
-                call()
-            except zl.ForkedProcess as error:
-                print("plain", "open a client there" in str(error))
-
-    async def refuse(client):
-        for call in calls(client):
-            try:
-                await call
-            except zl.ForkedProcess as error:
-                print("async", "after the fork" in str(error))
+    async def use(client):
+        async with client.lock("async", wait=0):
+            await client.values.put("forked", "2")
+        print("async", await client.lock("parents").locked())
+        await client.close()
 
     async def main():
         opened, plainly = zl.Client(**options), blocking.Client(**options)
@@ -137,8 +120,8 @@ _FORK = """
                 child = os.fork()
                 if not child:
                     signal.alarm(60)
-                    refuse_plainly(plain)
-                    asyncio.run(refuse(client))
+                    use_plainly(plain)
+                    asyncio.run(use(client))
                     plainly.__exit__(None, None, None)
                     asyncio.run(lock.release())
                     asyncio.run(opened.close())
@@ -158,14 +141,14 @@ _FORK = """
 """
 
 
-def test_inherited_clients_fail_in_a_forked_child_and_keep_working_in_the_parent(
+def test_clients_reconnect_in_a_forked_child_and_keep_working_in_the_parent(
     options: dict[str, Any],
 ) -> None:
     ended = run_script(_FORK, json.dumps(options))
     assert ended.code == 0, ended.errors
     assert ended.output.splitlines() == [
-        *["plain True"] * 4,
-        *["async True"] * 4,
+        "plain True",
+        "async True",
         "child 0",
         "by the child",
         "held on True",

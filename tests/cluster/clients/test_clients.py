@@ -1,7 +1,5 @@
 """Clients and workers that use locks, elections, values and nodes of a real cluster."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json
@@ -98,7 +96,7 @@ async def test_a_client_saves_the_server_list_that_it_receives(
 async def test_a_client_does_not_delete_a_certificate_that_another_process_is_renewing(
     client: Callable[..., Options], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("zlayer_native.node.worker.client._IDENTITY_POLL_SECS", 0.01)
+    monkeypatch.setattr("zlayer_native.library.client._IDENTITY_POLL_SECS", 0.01)
     options = client()
     folder = Path(str(options["data_dir"])) / "client" / "identity"
     async with zl.Client(**options):
@@ -276,6 +274,7 @@ def _in_child(options: Options, answers: multiprocessing.Queue[object]) -> None:
         answers.put(lock.fence)
 
 
+@pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
 @pytest.mark.parametrize("method", ["fork", "spawn"])
 def test_processes_of_one_program_share_an_identity(
     client: Callable[..., Options], method: str
@@ -293,7 +292,8 @@ def test_processes_of_one_program_share_an_identity(
     assert len(set(fences)) == 6
 
 
-def test_a_client_inherited_through_fork_raises_forked_process(
+@pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
+def test_a_client_reconnects_in_a_forked_child(
     client: Callable[..., Options],
 ) -> None:
     with blocking.Client(**client()) as parents:
@@ -302,14 +302,11 @@ def test_a_client_inherited_through_fork_raises_forked_process(
         answers = context.Queue()
 
         def use() -> None:
-            try:
-                parents.values.get("fork")
-            except zl.ZLayerError as error:
-                answers.put(type(error).__name__)
+            answers.put(parents.values.get("fork").value)
 
         child = context.Process(target=use)
         child.start()
-        assert answers.get(timeout=30) == "ForkedProcess"
+        assert answers.get(timeout=30) == b"1"
         child.join(30)
         assert parents.values.get("fork") is not None
 
@@ -350,6 +347,7 @@ def _plain(value: object) -> object:
     return value if isinstance(value, list) else str(value)
 
 
+@pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
 def test_a_worker_created_before_a_fork_can_be_started_in_the_child(
     client: Callable[..., Options],
 ) -> None:
@@ -403,7 +401,7 @@ async def test_a_client_releases_its_lock_without_the_grant_and_its_watch_fails_
         changes = leaver.values.watch("leaver/")
         await anext(changes)
         await asyncio.to_thread(running.cli, "client", "remove", "leaver")
-        with pytest.raises(zl.errors.WorkerRemoved, match="enrol it again"):
+        with pytest.raises(zl.errors.WorkerRemoved, match="with a new token"):
             await anext(changes)
 
 

@@ -1,7 +1,5 @@
 """When `close` returns, the servers have released everything that was held or waited for."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import subprocess

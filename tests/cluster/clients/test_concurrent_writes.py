@@ -1,7 +1,5 @@
 """Concurrent writes share log entries, but each keeps its own outcome and revision."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Iterator
@@ -41,7 +39,7 @@ async def test_each_batched_write_has_its_own_outcome_revision_and_watch_event(
             *(values.put(f"{prefix}{n}", n.to_bytes(2), if_revision=0) for n in range(COUNT)),
             values.put("other", b""),
             values.put(f"{prefix}stale", b"", if_revision=1),
-            values.put(f"{prefix}with space", b""),
+            values.put(f"{prefix}with\ttab", b""),
             return_exceptions=True,
         )
         refusals = [type(denied), type(stale), type(wrong)]

@@ -3,8 +3,6 @@
 The witness is flock(1): a file's lock is free only when every process that inherited it is gone.
 """
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import os

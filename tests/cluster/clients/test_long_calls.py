@@ -1,7 +1,5 @@
 """Watches and waiting locks never keep a client from writing, or from renewing its locks."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Iterator

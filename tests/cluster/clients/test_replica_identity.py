@@ -1,7 +1,5 @@
 """The key `allow`: a replica's own identity, from its start to its end."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import shutil

@@ -1,7 +1,5 @@
 """Fenced writes, snapshots, mirrors and the deletion of prefixes, through a client and a worker."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os
@@ -38,6 +36,10 @@ def every_write(values, prefix: str, lock) -> list:
         lambda: values.delete(f"{prefix}missing", if_held=lock),
         lambda: values.delete_prefix(prefix, if_held=lock),
         lambda: values.transact({f"{prefix}a": None}, if_held=lock),
+        lambda: values.put(f"{prefix}a", "late", ttl=600, if_held=lock),
+        lambda: values.expire(f"{prefix}a", None, if_held=lock),
+        lambda: values.increment(f"{prefix}count", ttl=600, if_held=lock),
+        lambda: values.delete(f"{prefix}count", if_held=lock),
     ]
 
 

@@ -1,7 +1,5 @@
 """A registry on loopback, and images that are made of this machine's Debian packages."""
 
-from __future__ import annotations
-
 import contextlib
 import gzip
 import hashlib

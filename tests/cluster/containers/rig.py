@@ -1,7 +1,5 @@
 """A cluster with a registry, and workers that can run its images."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Sequence
 from pathlib import Path

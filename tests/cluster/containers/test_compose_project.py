@@ -1,7 +1,5 @@
 """A Compose project with its own source runs on two nodes, built by real Podman."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from pathlib import Path
@@ -82,6 +80,7 @@ def test_a_project_is_built_shipped_and_updated(rig: Rig, project: Path) -> None
     rig.start("a")
     rig.start("b")
     options = ["--registry", rig.registry.host, "--ship", "./code", "--job", "migrate"]
+    options.append("--host-network")
     rig.shown(
         "import",
         "compose.yaml",

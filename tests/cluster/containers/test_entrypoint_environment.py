@@ -1,7 +1,5 @@
 """The environment that entrypoints of well-known images expect, here and under `podman run`."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import shutil

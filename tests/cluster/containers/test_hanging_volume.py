@@ -1,7 +1,5 @@
 """A volume stops answering between two tasks, when only the guard is involved."""
 
-from __future__ import annotations
-
 from tests.cluster.containers.rig import MARKS, Rig
 from tests.hanging_mount import HangingMount
 from tests.harness import eventually

@@ -1,7 +1,5 @@
 """Images: their settings, their digests, logins, the cache, and what can go wrong with them."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil
@@ -62,14 +60,13 @@ def test_the_images_settings_and_layers_are_applied(rig: Rig, worker: str) -> No
 def test_apply_says_that_the_images_health_check_is_not_run(
     rig: Rig, worker: str, caplog: pytest.LogCaptureFixture
 ) -> None:
-    settings = {"Healthcheck": {"Test": ["CMD", "false"]}, "Volumes": {"/data": {}}}
+    settings = {"Healthcheck": {"Test": ["CMD", "false"]}}
     image = rig.registry.push("checked:1", busybox(), Cmd=["sleep", "600"], **settings)
     name, services = f"checked-{worker}", rig.api.services
     keys = {"name": name, "image": image, "update": {"healthy_for": "0s"}, **rig.on(worker)}
     services.wait(services.apply(keys), timeout=PATIENCE)
     for said in (caplog.text, str(services.apply(keys).notes)):
         assert "HEALTHCHECK is not run" in said
-        assert "VOLUME /data" in said
     probed = services.apply({**keys, "health": {"exec": ["true"]}}, dry_run=True)
     assert "HEALTHCHECK" not in str(probed.notes)
     rig.end(name)
@@ -90,11 +87,11 @@ def test_an_nginx_image_without_a_shell_runs(rig: Rig, tmp_path: Path) -> None:
     keys = {"volumes": {"logs": {"host": str(tmp_path), "at": "/logs"}}, **rig.on("root")}
     rig.service("nginx", "", image=image, ports={"http": port}, health=health, **keys)
     assert httpx.get(f"http://127.0.0.1:{port}", trust_env=False, timeout=PATIENCE).text == "hello"
-    assert (
-        "covers the image's VOLUME /cache, so" in rig.api.services.get("nginx").replicas[0].detail
+    eventually(
+        lambda: "nginx.0.image--cache" in [volume.name for volume in rig.api.volumes.list()],
+        within=PATIENCE,
+        what="the volume of the image",
     )
-    again = rig.api.services.apply(rig.api.services.get("nginx").declared, dry_run=True)
-    assert "covers the image's VOLUME /cache, so" in again.notes[-1]
     assert b"successful" in rig.api.exec("nginx", ["nginx", "-t"]).stderr
     rig.api.cp("nginx:/etc/passwd", str(tmp_path))
     assert (tmp_path / "passwd").read_bytes() == accounts["/etc/passwd"]
@@ -122,7 +119,8 @@ def test_postgresql_keeps_its_data_in_a_volume(rig: Rig, worker: str) -> None:
     rig.service(name := f"db-{worker}", "", **keys)
     rig.sh(name, "psql postgres -c 'create table kept as select 42'")
     rig.end(name)
-    rig.service(name, "", **keys)
+    rig.api.services.apply({"name": name, **keys}, accept_volumes=["data"])
+    rig.api.services.wait(name, PATIENCE)
     assert rig.sh(name, "echo $VOLUME_DATA; psql postgres -Atc 'table kept'") == "/data\n42\n"
     rig.end(name)
 

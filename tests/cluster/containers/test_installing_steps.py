@@ -1,7 +1,5 @@
 """Like `test_every_step.py`, for the steps that pull a real image or install real requirements."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Killing workers, guards and containers at random moments leaves nothing behind."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import random

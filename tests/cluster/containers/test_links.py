@@ -3,8 +3,6 @@
 `LINKS_SEED` chooses other moves.
 """
 
-from __future__ import annotations
-
 import contextlib
 import ctypes
 import os
@@ -232,7 +230,7 @@ def test_another_account_gets_neither_stored_files_nor_the_workers_variables(
     keys, work = rig.on("keyed"), rig.folder("keyed") / "work"
     blue, red = member(admin, "blue", user="nobody"), member(admin, "red", user="daemon")
     code = write_tree(tmp_path / "code", {"file": MARK})
-    keys |= {"env": {"KEY": "${KEY}"}}
+    keys |= {"env": {"KEY": "${KEY:-}"}}
     rig.api.jobs.apply({"name": "open", "exec": ["true"], "artifact": str(code), **keys})
     rig.ended("open")
     assert blue.run("prep", f'echo "<$KEY>"; echo {MARK} >out', outputs=["out"], **keys) == ["<>"]

@@ -1,7 +1,5 @@
 """A project's account reaches a path only if it could walk there from the allowed path."""
 
-from __future__ import annotations
-
 import contextlib
 import shutil
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Slow and stalled pulls, and GPUs by a CDI file whose device is /dev/zero."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

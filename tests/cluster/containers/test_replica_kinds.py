@@ -1,7 +1,5 @@
 """Keys and verbs mean the same for plain replicas, images and sandboxes, with and without root."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal

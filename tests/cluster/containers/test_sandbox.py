@@ -1,7 +1,5 @@
 """What a sandbox hides, a project's rule, and nodes that can't run containers."""
 
-from __future__ import annotations
-
 import os
 import shutil
 from pathlib import Path
@@ -23,6 +21,7 @@ def test_a_sandbox_sees_the_system_but_not_other_replicas(rig: Rig, worker: str)
     rig.service(f"neighbour-{worker}", **keys)
     script = f"""
     ls {folder} {folder}/work | grep -v : | xargs; cat /proc/[0-9]*/comm | xargs -n1 | grep zlayer
+    ls {folder}/work/tasks | wc -l
     for path in / /etc /usr /sys/fs/cgroup /proc/sys/kernel/hostname /tmp .; do
         test -w $path && echo writes $path
     done
@@ -30,8 +29,9 @@ def test_a_sandbox_sees_the_system_but_not_other_replicas(rig: Rig, worker: str)
     grep -E 'NoNewPrivs|Seccomp:' /proc/self/status | xargs
     """
     assert rig.output(f"look-{worker}", script, sandbox=True, **keys).splitlines() == [
-        f"work look-{worker}.0",
+        f"work look-{worker}.0 tasks",
         "zlayer-init",
+        "1",
         "writes /tmp",
         "writes .",
         "NoNewPrivs: 1 Seccomp: 2",
@@ -46,7 +46,7 @@ def test_the_daemons_files_are_hidden_in_a_volume_too(rig: Rig) -> None:
     script = f'cd /all; cat own.yaml pip.conf {rig.token.name} open; ls wide; echo "$KEY"'
     script += "; test -w . && echo writes"
     keys = {"volumes": {"all": {"host": str(root), "at": "/all", "read_only": True}}}
-    keys |= {"sandbox": True, "env": {"KEY": "${KEY}"}, **rig.on("wide")}
+    keys |= {"sandbox": True, "env": {"KEY": "${KEY:-}"}, **rig.on("wide")}
     assert rig.output("wide", script, **keys) == "open"
 
 

@@ -1,7 +1,5 @@
 """An apply looks up each image tag once, and different tags at the same time."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -1,7 +1,5 @@
 """A server behind a load balancer answers to the names that its configuration lists."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

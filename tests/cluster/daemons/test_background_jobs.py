@@ -1,7 +1,5 @@
 """Daemons and the shell that starts them: background jobs ignore SIGINT, and SIGTERM ends all."""
 
-from __future__ import annotations
-
 import os
 import signal
 from pathlib import Path

@@ -1,7 +1,5 @@
 """`zlayerd dev`, `init` and `bench` stop every process that they start, however they exit."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

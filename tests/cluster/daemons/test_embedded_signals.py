@@ -1,7 +1,5 @@
 """SIGTERM to programs that embed a worker, as docs/guides/python.md shows them."""
 
-from __future__ import annotations
-
 import re
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """From a folder to a running program with `dev`, `new` and `apply`, and no edit or variable."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from pathlib import Path
@@ -227,12 +225,14 @@ def test_a_script_that_answers_with_errors_does_not_replace_one_without_a_main_p
     zlayerd("service", "rm", name, "--yes", "--wait")
 
 
-def test_a_file_of_an_earlier_release_runs_although_it_ignored_the_python(tmp_path: Path) -> None:
+def test_a_missing_python_fails_until_the_key_chooses_another(tmp_path: Path) -> None:
     files = {"zlayer.yaml": OLD_FILE, "requirements.txt": "", "runtime.txt": "python-3.99.1"}
     for name, text in {**files, "main.py": ANSWERS_404.replace("PORT", "PORT_HTTP")}.items():
         (tmp_path / name).write_text(text)
+    failed = zlayerd("apply", "zlayer.yaml", "--wait", folder=tmp_path, code=3).stderr
+    assert "runtime.txt asks for Python 3.99.1, and this node has" in failed
+    (tmp_path / "zlayer.yaml").write_text(f"{OLD_FILE}python_version: '>=3'\n")
     told = zlayerd("apply", "zlayer.yaml", "--wait", folder=tmp_path).stderr
-    assert "runtime.txt asks for Python 3.99.1; this node uses" in told
     assert httpx.get(told.split()[-1], trust_env=False).status_code == 404
     zlayerd("service", "rm", "old", "--yes", "--wait")
 

@@ -1,7 +1,5 @@
 """The hints and warnings that a server gives about a doubtful setup."""
 
-from __future__ import annotations
-
 import json
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
@@ -9,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from tests.harness import Cluster, cluster, eventually
-from zlayer_native.node.identity.authority import Authority
+from zlayer_native.identity.authority import Authority
 
 pytestmark = pytest.mark.cluster
 

@@ -1,7 +1,5 @@
 """`zlayerd` processes do not import modules that they do not use, to save memory and time."""
 
-from __future__ import annotations
-
 import json
 import sys
 from pathlib import Path

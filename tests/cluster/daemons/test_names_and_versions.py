@@ -1,7 +1,5 @@
 """Servers and workers show the name that they were given, and the build that they run."""
 
-from __future__ import annotations
-
 import json
 from contextlib import closing
 from pathlib import Path

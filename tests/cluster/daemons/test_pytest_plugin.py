@@ -1,7 +1,5 @@
 """The pytest plugin: what a test can do with its cluster, its report, and what it leaves behind."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys
@@ -75,7 +73,7 @@ def test_a_revoked_lock_is_lost_to_its_holder(cluster: TemporaryCluster):
         lock.acquire()
         fence = lock.fence
         assert cluster.revoke_lock("a/b") == fence
-        with client.lock("a/b", wait=0) as next_one:
+        with cluster.client() as other, other.lock("a/b", wait=0) as next_one:
             assert next_one.fence > fence
         assert lock.lost.wait(60)
 
@@ -120,7 +118,7 @@ def test_the_plugin_loads_nothing_until_a_cluster_is_asked_for(tmp_path: Path):
 import sys, pytest
 def test_modules():
     loaded = {name for name in sys.modules if name.startswith("zlayer_native")}
-    light = ("", "._export_table", "._lazy_exports", "._moved", ".pytest_plugin")
+    light = ("", ".pytest_plugin")
     assert loaded == {f"zlayer_native{one}" for one in light}
 @pytest.mark.zlayer_cluster(server=3)
 def test_typo(zlayer_cluster): ...

@@ -1,7 +1,5 @@
 """Daemons go on working after their package has been replaced, as by `pip install -U`."""
 
-from __future__ import annotations
-
 import contextlib
 import signal
 from pathlib import Path

@@ -1,7 +1,5 @@
 """`restore FOLDER` takes the newest state, or names what is wrong and writes nothing."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil
@@ -15,7 +13,7 @@ import pytest
 from tests.harness import ZLAYERD, cluster, eventually
 from tests.patience import PATIENCE
 from zlayer_native._bridge.backup import read_header, read_trust
-from zlayer_native.node.identity.authority import Authority
+from zlayer_native.identity.authority import Authority
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(400)]
 

@@ -1,7 +1,5 @@
 """A scheduled backup restores a cluster, and every server reports a schedule that fails."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

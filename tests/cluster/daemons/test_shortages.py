@@ -1,7 +1,5 @@
 """A daemon fails or runs out of a resource: its service keeps running, and tasks start later."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os
@@ -177,7 +175,7 @@ def test_paths_and_variables_are_the_same_bytes_under_latin_1(machine: Machine) 
     root = machine.root
     subprocess.run(["localedef", "-i", "C", "-f", "ISO-8859-1", root / "latin"], check=True)
     odd = ["LC_ODD=odd\udce9", f"PATH=/odd\udce9:{os.environ['PATH']}"]
-    latin = ["env", "-u", "PYTHONUTF8", f"LOCPATH={root}", "LC_ALL=latin", *odd]
+    latin = ["env", "PYTHONUTF8=0", f"LOCPATH={root}", "LC_ALL=latin", *odd]
     asking = [sys.executable, "-c", "import sys; print(sys.getfilesystemencoding())"]
     assert subprocess.check_output([*latin, *asking]) == b"iso8859-1\n"
     machine.start_daemon([*latin, *ZLAYERD])

@@ -1,7 +1,5 @@
 """SIGHUP reloads; it ends neither a server nor a worker."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

@@ -1,7 +1,5 @@
 """The units that `zlayerd systemd print` makes, with real daemons, guards and replicas."""
 
-from __future__ import annotations
-
 import getpass
 import json
 import os

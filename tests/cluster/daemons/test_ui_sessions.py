@@ -1,7 +1,5 @@
 """`zlayerd ui` and the dashboard's routes on real servers, of which one dies."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

@@ -1,10 +1,7 @@
 """What `zlayerd upgrade` reads from real daemons. tests/machines has whole upgrades."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
-from types import SimpleNamespace
 
 import pytest
 
@@ -34,7 +31,8 @@ def test_the_probe_identifies_daemons_and_detects_an_older_guard_and_newer_keys(
         eventually(lambda: [*tmp_path.rglob("guard.sock")], within=PATIENCE, what="a guard")
         status = running.status()
         level = status["feature_level"]["level"]
-        common = {"cluster_id": status["cluster_id"], "levels": [1, level], "keeps_replicas": True}
+        common = {"cluster_id": status["cluster_id"], "levels": [9, level], "keeps_replicas": True}
+        common["account_problems"] = []
         server = f"-c {tmp_path / 'server.json'}"
         worker = f"--data-dir {tmp_path / 'w1'} --server {running.workers}"
         assert ask("server", server) == common | {"node_id": 1}
@@ -47,14 +45,6 @@ def test_the_probe_identifies_daemons_and_detects_an_older_guard_and_newer_keys(
         monkeypatch.setenv("ZLAYER_GUARD_PROGRAM", str(older_guard))
         assert not ask("worker", worker)["keeps_replicas"]
         monkeypatch.delenv("ZLAYER_GUARD_PROGRAM")
-
-        # As with 0.4.0, which would leave the names in a replica's resolver frozen.
-        monkeypatch.setattr(probe.importlib.util, "find_spec", lambda _: None)
-        monkeypatch.setattr(probe, "Places", lambda _: SimpleNamespace(folder=tmp_path))
-        assert ask("worker", worker)["keeps_replicas"]
-        (tmp_path / "7.names").mkdir()
-        assert not ask("worker", worker)["keeps_replicas"]
-        (tmp_path / "7.names").rmdir()
 
         close = GuardClient.close
 

@@ -1,7 +1,5 @@
 """`zlayerd upgrade` with real nodes of mode `static`. Only the steps on the machines are faked."""
 
-from __future__ import annotations
-
 import signal
 from contextlib import closing
 from pathlib import Path
@@ -29,8 +27,13 @@ class LocalMachines:
         self._nodes = nodes
         self.is_wheel_broken = True
         self.restarted: list[int] = []
+        self.claimed: set[int] = set()
 
-    def check(self, _daemon: Daemon, _cluster_id: str) -> Findings:
+    def claim(self, daemon: Daemon, *_: object) -> str:
+        self.claimed.add(daemon.id)
+        return ""
+
+    def check(self, *_: object) -> Findings:
         return Findings(
             levels=[1, LEVEL_MAX],
             keeps_replicas=True,
@@ -43,6 +46,7 @@ class LocalMachines:
         return False
 
     def restart(self, daemon: Daemon, **_: bool) -> UnitState:
+        assert self.claimed == {1, 2, 3}
         node = self._nodes[daemon.id]
         assert all(other.status()["feature_level"]["held"] for other in self._nodes.others(node))
         assert node.process is not None
@@ -87,5 +91,5 @@ def test_every_node_holds_its_level_until_finish(tmp_path: Path, monkeypatch: py
         with pytest.raises(ConfigError, match="--addr must list them all"):
             command.upgrade(one, finish=True)
         assert held() == {True}
-        command.upgrade(every, finish=True, watch="1s")
+        command.upgrade(every, finish=True, watch="1s", yes=True)
         assert held() == {False}

@@ -1,7 +1,5 @@
 """Daemons restart after their data folder's modes change, as with Kubernetes' `fsGroup`."""
 
-from __future__ import annotations
-
 import json
 import stat
 import tempfile

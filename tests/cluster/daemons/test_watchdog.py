@@ -1,7 +1,5 @@
 """A daemon pings systemd's watchdog only while its event loop and its core respond."""
 
-from __future__ import annotations
-
 import contextlib
 import ctypes
 import os

@@ -1,7 +1,5 @@
 """Acknowledged changes survive the loss of their leader: a short run of `acknowledged.py`."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -3,8 +3,6 @@
 Real processes, each with a wall clock of its own; the monotonic clocks are real.
 """
 
-from __future__ import annotations
-
 import contextlib
 import time
 from collections.abc import Iterator, Sequence

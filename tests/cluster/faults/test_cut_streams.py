@@ -5,8 +5,6 @@ bytes: in a listing, inside a transaction, inside a line. While the readers are 
 changes, forgets its changes, restarts, or is put back from a copy of its data folder.
 """
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import contextlib

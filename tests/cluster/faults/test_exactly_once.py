@@ -1,7 +1,5 @@
 """S1: each key uses a token exactly once, also while leaders are killed."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

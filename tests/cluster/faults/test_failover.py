@@ -1,7 +1,5 @@
 """Repeated leader failures under writes: the time without writes, and that no write is lost."""
 
-from __future__ import annotations
-
 import contextlib
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """A singleton never runs twice, whatever happens to its worker: a short run of `fencing.py`."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Hundreds of idle sockets on every port of every server lock no worker or client out."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 
@@ -11,9 +9,9 @@ from tests.cluster.support.flood import flood
 from tests.cluster.support.servers import OneServer, servers
 from tests.harness import eventually
 from tests.patience import PATIENCE
-from zlayer_native.node.enroll.client import enroll, renew
-from zlayer_native.node.enroll.retry import RetryPolicy
-from zlayer_native.node.identity.store import IdentityStore
+from zlayer_native.enrollment.client import enroll, renew
+from zlayer_native.enrollment.retry import RetryPolicy
+from zlayer_native.identity.store import IdentityStore
 from zlayer_native.node.serving.http.gate import SOURCE_MAX
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(400)]

@@ -1,7 +1,5 @@
 """A leader is paused under load, and must not act on stale state when it resumes."""
 
-from __future__ import annotations
-
 import signal
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The linearizability checker accepts valid register histories and finds planted faults."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

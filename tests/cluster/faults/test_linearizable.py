@@ -1,7 +1,5 @@
 """Values and locks stay linearizable while servers are lost: a short run of `linearizable.py`."""
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import replace
 from pathlib import Path

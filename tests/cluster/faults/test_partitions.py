@@ -1,7 +1,5 @@
 """Network partitions between servers: the majority continues, and no server answers wrongly."""
 
-from __future__ import annotations
-
 import itertools
 import time
 from collections.abc import Callable, Iterator

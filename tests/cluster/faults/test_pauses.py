@@ -1,7 +1,5 @@
 """A server that was paused does not expire the leases of live workers."""
 
-from __future__ import annotations
-
 import signal
 import time
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Power cuts on a real file system lose no acknowledged write and no vote."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """What the ledgers of the power cut tests count as a lost write. These tests need no disk."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """A failing release is undone as a whole, although its caller has left and its leader dies."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Five processes share a replicated list while servers and the processes themselves fail."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import json
@@ -27,8 +25,8 @@ pytestmark = [pytest.mark.cluster, pytest.mark.timeout(900)]
 PROCESSES = 5
 #: The host of those processes; the three servers come before.
 CLIENTS = 4
-#: Large commands during a pause. They exceed a server's history of 16 MiB and a stream's buffers.
-PADDED_COMMANDS = 450
+#: Writes of parts during a pause. They exceed a server's history of 16 MiB and a stream's buffers.
+PADDED_WRITES = 70
 
 
 class CallerProcesses:
@@ -71,10 +69,10 @@ class CallerProcesses:
 
     def pause_beyond_the_history(self, rng):
         (self.root / "pad").touch()
-        self.wait("appended", self.count("appended") + 20)
+        self.wait("wrote parts", self.count("wrote parts") + 10)
         paused = rng.choice(self.processes)
         paused.send_signal(signal.SIGSTOP)
-        self.wait("appended", self.count("appended") + PADDED_COMMANDS)
+        self.wait("wrote parts", self.count("wrote parts") + PADDED_WRITES)
         paused.send_signal(signal.SIGCONT)
         (self.root / "pad").unlink()
 
@@ -110,6 +108,10 @@ def violations(events):
         found.add("copies differ")
     if max(Counter(final).values()) > 1:
         found.add("applied twice")
+    if any(event["is_torn"] for event in reads + logged("copy")):
+        found.add("partial commit")
+    if {event["entry"] for event in logged("refused")}.intersection(final):
+        found.add("refused but applied")
     if any(final[one["position"] - 1 :][:1] != [one["entry"]] for one in appended):
         found.add("lost or moved")
     if any(final[: one["length"]][-1:] != one["last"] for one in reads):
@@ -142,7 +144,13 @@ def test_every_acknowledged_command_is_applied_once_in_one_order(tmp_path: Path,
                 )
                 fault.result()
             processes.pause_beyond_the_history(rng)
-        for event in ("fell behind", "killed in a snapshot", "repeated"):
+        for event in (
+            "fell behind",
+            "killed in a commit",
+            "cancelled",
+            "lost a response",
+            "repeated",
+        ):
             processes.wait(event, 1)
         events = processes.finish()
     print(Counter(event["event"] for event in events), faults.done, faults.of_leaders)
@@ -153,7 +161,12 @@ def test_every_acknowledged_command_is_applied_once_in_one_order(tmp_path: Path,
     assert violations([*events, {**read, "length": 0, "last": []}]) == {"not linearizable"}
 
 
-def test_a_planted_double_application_is_caught(tmp_path: Path):
-    with callers(tmp_path, 1, "--plant") as (processes, _):
-        processes.wait("repeated", 1)
-        assert "applied twice" in violations(processes.finish())
+@pytest.mark.parametrize(
+    ("bug", "violation"),
+    [("double-application", "applied twice"), ("partial-commit", "partial commit")],
+)
+def test_a_planted_bug_is_caught(tmp_path: Path, bug, violation):
+    with callers(tmp_path, 1, "--plant", bug) as (processes, _):
+        processes.wait("planted", 1)
+        processes.wait("appended", processes.count("appended") + 50)
+        assert violation in violations(processes.finish())

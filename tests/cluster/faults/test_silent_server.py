@@ -1,7 +1,5 @@
 """A client fails over when its server hangs while the other servers keep running."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import signal

@@ -1,7 +1,5 @@
 """A singleton stays single through restores, removals and new enrolments, as a `flock` shows."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import signal

@@ -1,7 +1,5 @@
 """A follower stalls while it is the only server that its workers were configured with."""
 
-from __future__ import annotations
-
 import signal
 import time
 from pathlib import Path
@@ -11,7 +9,7 @@ import pytest
 from tests.cluster.support.servers import servers
 from tests.harness import eventually
 from tests.patience import PATIENCE
-from zlayer_native.node.worker.server_list import ServerList
+from zlayer_native.enrollment.server_list import ServerList
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(300), pytest.mark.timing]
 

@@ -1,7 +1,5 @@
 """All servers stall together, as they do on one busy host."""
 
-from __future__ import annotations
-
 import random
 import signal
 import time

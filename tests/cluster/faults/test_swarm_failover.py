@@ -1,7 +1,5 @@
 """Leaders die under a fleet of real mTLS workers, and not one live worker is marked down."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import psutil

@@ -1,7 +1,5 @@
 """Moves and imports whose caller, leader or workers are killed: one whole copy stays in use."""
 
-from __future__ import annotations
-
 import hashlib
 import io
 import os
@@ -66,7 +64,11 @@ def run_rounds(operator: Operator, folder: Path, rounds: int, seed: int) -> Coun
     archive(tar, 0, rng)
     operator.zlayerd("volume", "import", "db.0.data", "--node", "worker-1", "--yes", "-f", str(tar))
     operator.deploy(
-        "db", exec=["sh", "-c", PROGRAM], volumes={"data": {}}, env={"LEDGER": str(ledger)}
+        "db",
+        accept_volumes=["data"],
+        exec=["sh", "-c", PROGRAM],
+        volumes={"data": {}},
+        env={"LEDGER": str(ledger)},
     )
     outcomes, secs = Counter[str](), 0.0
     for number in range(rounds + 1):

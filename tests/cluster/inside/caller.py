@@ -1,7 +1,5 @@
 """A person at a server: with the command line, a terminal and `connect`."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -1,7 +1,5 @@
 """A cluster whose only server also runs the replicas."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from tests.cluster.support.servers import OneServer, Servers

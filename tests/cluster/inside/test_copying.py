@@ -1,7 +1,5 @@
 """`cp` to and from a replica."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

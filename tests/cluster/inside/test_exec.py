@@ -1,7 +1,5 @@
 """`exec`, and `run` with a caller's input: through pipes and on a terminal."""
 
-from __future__ import annotations
-
 import os
 import pwd
 import random
@@ -200,7 +198,7 @@ def test_a_worker_refuses_what_its_configuration_turns_off(caller: Caller, tmp_p
     }.items():
         with pytest.raises(Refused, match=f"vault.0: its worker has {kind} in services.refuse"):
             refused()
-    assert caller.api.usage("vault")[0].memory_bytes
+    assert caller.api.top("vault")[0].memory_bytes
 
 
 def test_a_target_that_does_not_run_is_named(caller: Caller) -> None:
@@ -292,11 +290,12 @@ def test_run_gives_a_shell_job_control(caller: Caller) -> None:
 
 def test_run_takes_a_services_variables_a_node_and_hard_limits(caller: Caller) -> None:
     closed = caller.server.nodes()["closed"]["id"]
-    limits = ("--memory", "64MiB", "--hard-limits")
-    words = ("--name", "like", "--like", "web", "--node", "closed", *limits)
+    words = ("--name", "like", "--like", "web", "--node", "closed")
     told = caller.shown("run", *words, "--", "sh", "-c", "echo $COLOUR $ZLAYER_NODE_ID")
     assert told == f"green {closed}\n"
-    spec = caller.server.get("/api/v1/jobs/like")["spec"]
+    limits = ("--memory", "64MiB", "--hard-limits")
+    caller.shown("run", "--detach", "--name", "limited", "--node", "closed", *limits, "--", "true")
+    spec = caller.server.get("/api/v1/jobs/limited")["spec"]
     assert (spec["resources"]["limit"], spec["place"]["node"]) == ("hard", closed)
 
 

@@ -1,7 +1,5 @@
 """Tasks store outputs while leaders and workers are killed. `OUTPUT_TASKS` sets their number."""
 
-from __future__ import annotations
-
 import os
 from contextlib import closing
 from pathlib import Path

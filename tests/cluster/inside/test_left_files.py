@@ -1,7 +1,5 @@
 """Files that tasks leave on their node are listed, can be copied, and are deleted later."""
 
-from __future__ import annotations
-
 import re
 import shlex
 import signal
@@ -116,13 +114,17 @@ def test_each_task_with_outputs_keeps_its_own_folder(caller: Caller, tmp_path: P
         caller.api.cp("sweep:score", tmp_path)
 
 
-def test_a_task_of_an_array_is_found_in_the_folder_of_its_lane(
-    caller: Caller, tmp_path: Path
-) -> None:
-    caller.job("shared", "echo $TASK_INDEX >>ran", count=12, parallel=3)
+def test_each_task_of_an_array_keeps_its_own_files(caller: Caller, tmp_path: Path) -> None:
+    job = caller.job("array", "echo $TASK_INDEX >>ran", count=12, parallel=3)
+    assert job["run"]["left"]["files"] == 12
     for task in range(12):
-        caller.api.cp(f"shared.{task}:ran", tmp_path)
-        assert str(task) in (tmp_path / "ran").read_text().split()
+        assert copied(caller, f"array.{task}:.", tmp_path / str(task)) == {"ran": f"{task}\n"}
+
+
+def test_a_retry_and_a_later_run_start_in_a_clean_folder(caller: Caller, tmp_path: Path) -> None:
+    caller.job("retried", "echo $JOB_RUN $TASK_ATTEMPT >>ran; [ $TASK_ATTEMPT = 2 ]", retries=1)
+    caller.api.jobs.wait(caller.api.jobs.trigger("retried"))
+    assert copied(caller, "retried.0:.", tmp_path / "left") == {"ran": "2 2\n"}
 
 
 def test_a_cancelled_task_keeps_its_files(caller: Caller, tmp_path: Path) -> None:

@@ -1,7 +1,5 @@
 """Commands and outputs in the modes in which servers run replicas themselves."""
 
-from __future__ import annotations
-
 from contextlib import closing
 from pathlib import Path
 

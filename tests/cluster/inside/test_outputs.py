@@ -1,7 +1,5 @@
 """Task outputs are stored on the servers, fetched by the caller, and deleted."""
 
-from __future__ import annotations
-
 import json
 import os
 import pwd
@@ -53,8 +51,8 @@ def caller(running: Servers) -> Iterator[Caller]:
         yield found
 
 
-def fetched(caller: Caller, name: str, folder: Path) -> dict[str, str]:
-    caller.api.jobs.fetch(name, folder / name)
+def fetched(caller: Caller, name: str, folder: Path, **how: bool) -> dict[str, str]:
+    caller.api.jobs.fetch(name, folder / name, **how)
     return tree(folder / name)
 
 
@@ -128,6 +126,7 @@ def test_patterns_take_folders_and_links_and_may_match_nothing(
     caller: Caller, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     script = "mkdir -p r/3; echo x >r/3/.x; ln -s 3 r/latest; echo a >a.csv; touch b.txt"
+    script += "; ln -s /var/log/tool r/debug.log"
     caller.job("patterns", script, outputs=["r/**", "*.csv", "*.none"])
     wanted = {"0/r/3/.x": "x\n", "0/r/latest": "-> 3", "0/a.csv": "a\n"}
     assert fetched(caller, "patterns", tmp_path) == wanted
@@ -174,17 +173,48 @@ def test_outputs_that_are_refused_fail_the_task(
         fetched(caller, name, tmp_path)
 
 
-def test_a_missing_output_does_not_lose_the_others(
-    caller: Caller, tmp_path: Path, caplog: pytest.LogCaptureFixture
-) -> None:
+def test_a_missing_output_does_not_lose_the_others(caller: Caller, tmp_path: Path) -> None:
     job = caller.job("typo", "echo trained >model", outputs=["model", "out"])
     assert job["run"]["state"] == "failed"
     assert "the task did not write out" in str(job["failures"])
-    assert fetched(caller, "typo", tmp_path) == {"0/model": "trained\n"}
-    assert "typo: the outputs may be partial: run 1 failed" in caplog.text
+    with pytest.raises(Refused, match="typo: run 1 failed") as raised:
+        fetched(caller, "typo", tmp_path)
+    assert (raised.value.code, tree(tmp_path / "typo")) == ("incomplete", {"0/model": "trained\n"})
+    assert fetched(caller, "typo", tmp_path, partial=True) == {"0/model": "trained\n"}
+    codes = [
+        caller.cli("job", "get", "typo", *flag, cwd=tmp_path)[0] for flag in ([], ["--partial"])
+    ]
+    assert codes == [3, 0]
 
 
-def test_odd_entries_among_the_outputs_are_named_and_fail_no_task(
+def test_only_a_task_that_has_succeeded_replaces_local_files(
+    caller: Caller, tmp_path: Path
+) -> None:
+    write_tree(tmp_path, {"0/model": "good", "1/model": "good"})
+    script = "printf new | tee log >model; exit $TASK_INDEX"
+    words = ("--name", "half", "-n", "2", "--fetch", "model", "--fetch", "log")
+    code, _, err = caller.cli("run", *words, "--", "sh", "-c", script, cwd=tmp_path)
+    assert (code, "its files are in half.1.failed/" in err) == (1, True), err
+    new = ("0/model", "0/log", "half.1.failed/model", "half.1.failed/log")
+    assert tree(tmp_path) == {"1/model": "good", **dict.fromkeys(new, "new")}
+
+
+@pytest.mark.parametrize(
+    ("name", "link", "why"),
+    [
+        ("outward", "ln -s /etc/passwd out/weights", "out/weights can't be stored"),
+        ("inward", "touch w; ln -s ../w out/weights", "w, which is not among the outputs"),
+    ],
+)
+def test_a_link_whose_target_is_not_stored_fails_the_task(
+    caller: Caller, tmp_path: Path, name: str, link: str, why: str
+) -> None:
+    job = caller.job(name, f"mkdir out; echo trained >out/model; {link}", outputs=["out"])
+    assert (job["run"]["state"], why in str(job["failures"])) == ("failed", True), job["failures"]
+    assert fetched(caller, name, tmp_path, partial=True)["0/out/model"] == "trained\n"
+
+
+def test_odd_entries_among_the_outputs_are_named(
     caller: Caller, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     script = r"""
@@ -192,9 +222,10 @@ def test_odd_entries_among_the_outputs_are_named_and_fail_no_task(
     ln -s / "out/$(printf '\377\n.')"; ln -s . out/self
     """
     job = caller.job("odd", script, outputs=["out", "up", "up/x", "**/model"])
-    assert job["run"]["state"] == "succeeded"
-    assert fetched(caller, "odd", tmp_path) == {"0/out/model": "trained\n", "0/out/self": "-> ."}
-    logged = caller.shown("job", "logs", "odd")
+    assert job["run"]["state"] == "failed"
+    stored = {"0/out/model": "trained\n", "0/out/self": "-> ."}
+    assert fetched(caller, "odd", tmp_path, partial=True) == stored
+    logged = caller.cli("job", "logs", "odd")[1].decode()
     for name in ("out/latest", "up", "up/x", r"out/\xff\n."):
         assert (f"left out {name}: " in logged, "odd/0/" + name[:5] in caplog.text) == (True, True)
 
@@ -235,14 +266,14 @@ def test_changing_a_step_reruns_a_dependent_step_that_is_declared_before_it(
     assert fetched(caller, "last", tmp_path) == {"0/out": "new\n"}
 
 
-def test_fetch_warns_about_local_results_of_another_run(
-    caller: Caller, tmp_path: Path, caplog: pytest.LogCaptureFixture
-) -> None:
-    for count in (2, 1):
-        assert "not from this run" not in caplog.text
-        caller.job("fewer", "touch out", count=count, outputs=["out"])
+def test_fetch_does_not_mix_the_results_of_two_runs(caller: Caller, tmp_path: Path) -> None:
+    caller.job("fewer", "echo $JOB_RUN >out", count=2, outputs=["out"])
+    first = fetched(caller, "fewer", tmp_path)
+    caller.job("fewer", "echo $JOB_RUN >out", count=1, outputs=["out"])
+    with pytest.raises(Refused, match=f"{tmp_path}/fewer/1/ would look like a result of this run"):
         fetched(caller, "fewer", tmp_path)
-    assert f"not from this run, and left in place: {tmp_path}/fewer/1/" in caplog.text
+    assert tree(tmp_path / "fewer") == first
+    assert fetched(caller, "fewer", tmp_path, partial=True) == {"0/out": "2\n", "1/out": "1\n"}
     assert "job get fewer --run 1`" in caller.cli("job", "wait", "fewer", "--run", "1")[2]
 
 
@@ -253,7 +284,9 @@ def test_the_task_that_exceeds_the_quota_fails_and_the_others_keep_theirs(
     job = caller.job("quota", script, count=3, parallel=1, outputs=["out"])
     assert (job["run"]["succeeded"], job["run"]["failed"]) == (2, 1)
     assert "artifacts.max_outputs_per_job" in str(job["failures"])
-    assert fetched(caller, "quota", tmp_path) == {f"{n}/out": f"{n}\n" * 200_000 for n in (0, 1)}
+    assert fetched(caller, "quota", tmp_path, partial=True) == {
+        f"{n}/out": f"{n}\n" * 200_000 for n in (0, 1)
+    }
 
 
 def test_the_outputs_of_a_failed_last_attempt_are_kept(caller: Caller, tmp_path: Path) -> None:

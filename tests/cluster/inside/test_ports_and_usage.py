@@ -1,7 +1,5 @@
 """`port-forward`, and what `top`, `job ps`, `node ls` and `status` say of usage."""
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 import random
@@ -148,10 +146,10 @@ def test_top_counts_the_children_and_gpus_are_shown_with_their_holders(caller: C
     caller.service("train", child, resources=asked)
 
     def is_seen() -> bool:
-        (used,) = caller.api.usage("train")
+        (used,) = caller.api.top("train")
         return (used.cpu or 0) > 0 and used.memory_bytes > 64 << 20
 
-    eventually(is_seen, within=PATIENCE, what=lambda: str(caller.api.usage()))
+    eventually(is_seen, within=PATIENCE, what=lambda: str(caller.api.top()))
     head, echo, train = caller.shown("top").splitlines()
     assert head.split()[:3] == ["NAME", "NODE", "CPU"]
     assert echo.split()[:2] == ["echo.0", "a"]
@@ -165,7 +163,7 @@ def test_top_counts_the_children_and_gpus_are_shown_with_their_holders(caller: C
     assert re.search(r"gpus:? +2/4: train 2", caller.cli("status")[1].decode())
     caller.remove("services", "train")
     with pytest.raises(zl.ServiceNotFound, match="there is no service or job nothing"):
-        caller.api.usage("echo", "nothing")
+        caller.api.top("echo", "nothing")
 
 
 def test_a_run_is_found_while_a_later_one_waits_for_it(caller: Caller) -> None:
@@ -177,7 +175,7 @@ def test_a_run_is_found_while_a_later_one_waits_for_it(caller: Caller) -> None:
     )
     caller.declare("jobs", "edited", "true", resources={"cpu": 0.2, "devices": {"gpu": 1}})
     assert caller.sh("edited.1", "echo in") == "in\n"
-    assert [(one.asked_cpu, one.gpus) for one in caller.api.usage("edited")] == [(0.1, 0)] * 2
+    assert [(one.asked_cpu, one.gpus) for one in caller.api.top("edited")] == [(0.1, 0)] * 2
     assert "waiting for the end of run 1" in caller.shown("job", "ls")
     code, _, err = caller.cli("job", "cancel", "edited.1")
     assert code == 4

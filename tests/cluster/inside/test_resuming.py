@@ -3,8 +3,6 @@
 The rules are tested in the core's `job_tests/resuming.rs`.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Workers that are killed and replaced while a job runs."""
 
-from __future__ import annotations
-
 import contextlib
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,6 @@
 """`zlayerd apply` with real programs: releases, pipelines, and bad input."""
 
-from __future__ import annotations
-
+import contextlib
 import json
 import re
 import subprocess
@@ -250,13 +249,14 @@ def test_a_dependency_can_be_reversed_but_a_cycle_is_refused(
         ("kind: job", "${A_B_HOST}, ${A_B_PORT_SQL}: a-b is a job"),
     ],
 )
-def test_apply_warns_about_an_address_variable_that_a_dependency_does_not_provide(
+def test_apply_refuses_an_address_variable_that_a_dependency_does_not_provide(
     remote: zl.blocking.Connection, tmp_path: Path, keys: str, told: str | None
 ):
     user = "name: user\nneeds: [a-b]\nexec: [a, '${A_B_HOST}:${A_B_PORT_SQL}']"
     folder = written(tmp_path, f"{user}\n---\nname: a-b\nexec: [a]\n{keys}")
-    notes = [note for note in remote.apply(folder, dry_run=True)[1].notes if "A_B" in note]
-    assert [note[: len(told or "")] for note in notes] == [told] * bool(told)
+    refusal = pytest.raises(zl.errors.InvalidRequest, match=re.escape(f"user: {told}"))
+    with refusal if told else contextlib.nullcontext():
+        remote.apply(folder, dry_run=True)
 
 
 def test_a_dry_run_of_one_file_accepts_a_need_that_is_not_applied_yet(
@@ -274,11 +274,11 @@ def test_the_fixture_reports_a_refused_service_as_an_api_error(cluster: Temporar
 def test_the_apply_commands_agree_on_what_is_unchanged(
     cluster: TemporaryCluster, remote: zl.blocking.Connection, tmp_path: Path
 ):
-    declared = "name: {}\nartifact: .\nenv_file: a.env\nexec: [a]\nreplicas: 0\n".format
+    declared = "name: {}\nartifact: .\nenv_file: a.vars\nexec: [a]\nreplicas: 0\n".format
     file = written(tmp_path, declared("packed")) / "app.yaml"
     folder = file.parent
     (folder / "other.yaml").write_text(declared("packed-too"))
-    (folder / "a.env").write_text("A=1")
+    (folder / "a.vars").write_text("A=1")
     (folder / "main.py").write_text("1")
 
     def state() -> tuple[int, int | None]:
@@ -388,7 +388,7 @@ def test_apply_warns_about_services_that_were_removed_from_its_files(
     remote: zl.blocking.Connection, tmp_path: Path
 ):
     def warnings(*paths: Path) -> list[str]:
-        with mock.patch("zlayer_native.client.library.connection.get_logger") as logger:
+        with mock.patch("zlayer_native.client.connection.connection.get_logger") as logger:
             remote.apply(*paths)
         return [call.args[0].split()[0] for call in logger().warning.call_args_list]
 

@@ -1,7 +1,5 @@
 """Jobs with real daemons, as a user meets them. The guide shows arrays, logs and `retry`."""
 
-from __future__ import annotations
-
 import base64
 import os
 import random
@@ -88,7 +86,7 @@ def test_run_passes_bytes_unchanged_and_says_that_it_takes_no_input(
 
 
 def test_a_retry_is_reported_and_removing_the_job_deletes_its_files(running: Cluster) -> None:
-    script = "echo $REPLICA_DIR; [ -e tried ] || { touch tried; exit 1; }"
+    script = "cd $REPLICA_DIR; pwd; [ -e tried ] || { touch tried; exit 1; }"
     done = run_piped(running, "--name", "twice", "--retries", "1", "sh", "-c", script, input=b"")
     first, second = done.stdout.decode().split()
     assert first == second
@@ -169,7 +167,8 @@ def test_a_lane_prepares_its_artifact_and_secrets_once(running: Cluster, tmp_pat
     (tmp_path / "code").mkdir()
     # Both folders are made when a lane is prepared, so a new preparation would have new ones.
     (tmp_path / "code" / "task.sh").write_text(
-        'echo >> seen; echo $(wc -l < seen) $WORD $(cat "$REPLICA_FILES/key") $REPLICA_FILES'
+        'seen="$REPLICA_DIR/seen"; echo >> "$seen";'
+        ' echo $(wc -l < "$seen") $WORD $(cat "$REPLICA_FILES/key") $REPLICA_FILES'
     )
     (tmp_path / "job.yaml").write_text(
         "{name: prepared, kind: job, count: 5, parallel: 1, artifact: code, exec: [sh, task.sh],"

@@ -1,7 +1,5 @@
 """An array runs while leaders are killed and workers are lost. `JOB_TASKS` sets its size."""
 
-from __future__ import annotations
-
 import os
 from collections import defaultdict
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A task that leaves a mount behind. `unit/replicas/isolation/test_mounts.py` has all folders."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Fair share, quotas, preemption and usage, on a real worker with two fake GPUs."""
 
-from __future__ import annotations
-
 import json
 import shlex
 from collections import Counter
@@ -109,7 +107,7 @@ def test_a_project_sees_its_own_entries_and_only_demand_within_a_quota_counts(
         assert "held by other tasks of this job and project red" in wide.reason
         (capped,) = red.queue(waiting=True)
         assert capped.reason.endswith("quota of project red: gpu: wants 1, 1 of 1 in use")
-        assert [one.project for one in red.accounting()] == ["red"]
+        assert [one.project for one in red.usage_report()] == ["red"]
     everything = json.loads(running.cli("queue", "-o", "json"))
     assert {one["name"] for one in everything["items"]} == {"hidden", "capped", "wide"}
     assert [len(running.get(QUEUE, offset=at, limit=2)["items"]) for at in (0, 2, 4)] == [2, 1, 0]
@@ -158,7 +156,7 @@ def test_an_embedded_cluster_has_the_queue_too(tmp_path: Path) -> None:
         own.wait_ready(timeout=PATIENCE)
         own.jobs.apply(work("large", 64))
         assert [(one.position, one.name) for one in own.queue()] == [(1, "large")]
-        assert own.accounting() == []
+        assert own.usage_report() == []
 
 
 @pytest.mark.slow

@@ -3,8 +3,6 @@
 The decisions are tested in the core's `job_tests/single_tasks.rs`.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from pathlib import Path

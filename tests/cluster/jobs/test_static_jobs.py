@@ -1,7 +1,5 @@
 """Jobs in mode `static`, where each node has its own copy of their runs."""
 
-from __future__ import annotations
-
 from contextlib import closing
 from pathlib import Path
 

@@ -4,8 +4,6 @@ The rows of "How a task ends" in docs/reference/jobs.md that need a lost node, a
 or the kernel are in the core's `job_tests/interruptions.rs` and the guard's `policy/tests.rs`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The stages of a cluster's life, as far as they are the same in all modes."""
 
-from __future__ import annotations
-
 import contextlib
 import signal
 from abc import ABC, abstractmethod
@@ -173,7 +171,7 @@ class Life(ABC):
     def upgrade(self) -> None:
         guide = Section("guides/upgrades.md", "One server at a time")
         guide.quote("Upgrade the leader last")
-        guide.quote("end the daemon with `kill -USR2` and start it again")
+        guide.quote("end the daemon with `kill -USR2` and start the new one")
         leader = self.leader()
         workers = [each for each in self.nodes if each not in self.servers]
         with self.undisturbed():

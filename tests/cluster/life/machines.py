@@ -4,8 +4,6 @@ A command runs as the manual prints it, except for the network `10.0.0.x` and tw
 be mounted without creating them on the real machine.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import pty

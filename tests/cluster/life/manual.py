@@ -1,7 +1,5 @@
 """The manual's commands and configuration files, read from its pages."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 from typing import Any

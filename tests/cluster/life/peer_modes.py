@@ -1,7 +1,5 @@
 """The guides of the modes whose servers run the services: `single-node`, `raft` and `static`."""
 
-from __future__ import annotations
-
 import signal
 from typing import Any, ClassVar
 
@@ -269,7 +267,7 @@ class Static(_WithKeysFile):
 
     def shrink(self) -> None:
         guide, removed = self.guide(), self.holder()
-        self.server.run(_for(removed, guide.quote("zlayerd node drain 3 --keep-serving"), 3))
+        self.server.run(_for(removed, guide.quote("zlayerd node drain 3"), 3))
         removed.stop()
         self.servers.remove(removed)
         self._change_lists(guide, self.servers)

@@ -1,10 +1,8 @@
 """A service and a singleton go through the whole life of a cluster in each mode, by the manual.
 
 After each stage, every member is ready, both services run, and the singleton has never run twice.
-With `COMPAT_RELEASES`, the daemons begin as an installed release, and are upgraded at once.
+With `COMPAT_RELEASES`, the daemons begin as the newest release, and are upgraded at once.
 """
-
-from __future__ import annotations
 
 import contextlib
 import os
@@ -12,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.builds import INSTALLED_VARIABLE, TODAY, release
+from tests.builds import INSTALLED_VARIABLE, TODAY, last_release, release
 from tests.cluster.life.life import Life
 from tests.cluster.life.peer_modes import Raft, SingleNode, Static
 from tests.cluster.life.worker_tier import WorkerTier
@@ -20,9 +18,6 @@ from tests.cluster.support.namespaces import Network, why_not
 from tests.requirements import require
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(1200)]
-
-#: The first release that has services, and can be upgraded one server at a time.
-_RELEASE = "274068e"
 
 
 @pytest.mark.parametrize(
@@ -38,7 +33,7 @@ def test_services_survive_every_stage_from_setup_to_restore(
     require(ip="iproute2", unshare="util-linux", flock="util-linux", hostname="hostname")
     if reason := why_not():
         pytest.skip(f"not run, there are no network namespaces here: {reason}")
-    first_build = release(_RELEASE) if os.environ.get(INSTALLED_VARIABLE) else TODAY
+    first_build = release(last_release()) if os.environ.get(INSTALLED_VARIABLE) else TODAY
     with (
         Network(mode.hosts) as network,
         contextlib.closing(mode(network, tmp_path, first_build)) as life,

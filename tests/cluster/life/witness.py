@@ -1,7 +1,5 @@
 """A service and a singleton whose processes record where they run. The singleton holds a flock."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 
@@ -27,7 +25,8 @@ class Witness:
 
     def _service(self, name: str) -> dict[str, Any]:
         command = ["sh", str(self._folder / f"{name}.sh"), str(self._folder), name]
-        return {"name": name, "exec": command, "update": {"healthy_for": "0s"}}
+        # The project's own account can't enter the test's private folder.
+        return {"name": name, "exec": command, "user": "root", "update": {"healthy_for": "0s"}}
 
     def running(self, service: str) -> dict[int, str]:
         """The host name of each live process, by its id."""

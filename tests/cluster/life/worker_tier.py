@@ -1,7 +1,5 @@
 """The guides of the worker tier."""
 
-from __future__ import annotations
-
 import shutil
 
 from tests.cluster.life.life import Life

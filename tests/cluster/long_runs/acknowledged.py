@@ -8,8 +8,6 @@ By itself it makes the long run, and prints a JSON object:
 `python -m tests.cluster.long_runs.acknowledged`.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import json

@@ -6,8 +6,6 @@ Some workers are off when it begins, and in each stage the leader is killed. Nob
 and nobody may become Suspect but for a death.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import tempfile

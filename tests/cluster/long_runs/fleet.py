@@ -5,8 +5,6 @@
 The workers are those of the load program: they report their replicas, and start no process.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import json

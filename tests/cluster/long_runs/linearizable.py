@@ -3,13 +3,11 @@
 Clients read, write and delete a few keys and contend for a lock, each with another order of the
 servers. What they saw of each key must be what a register shows whose calls are made one by one;
 and what the lock protects has one user at a time. Holders that are paused beyond their TTL also
-increment a counter with `if_held`, which snapshots and a mirror read.
+increment a counter under a lock, which snapshots and a mirror read.
 
 By itself it makes the long run, and prints a JSON object:
 `python -m tests.cluster.long_runs.linearizable`.
 """
-
-from __future__ import annotations
 
 import argparse
 import contextlib

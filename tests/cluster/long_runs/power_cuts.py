@@ -10,8 +10,6 @@ By itself it makes the long run, and prints a JSON object:
 `python -m tests.cluster.long_runs.power_cuts`.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

@@ -9,8 +9,6 @@ By itself it makes the long run, and prints a JSON object:
 `python -m tests.cluster.long_runs.static_rounds`.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

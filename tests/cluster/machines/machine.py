@@ -1,7 +1,5 @@
 """A machine to set up: namespaces with their own accounts, /etc, /var/lib, ports and processes."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -3,8 +3,6 @@
 It is a program of its own, which only the namespaces of `machine.py` run.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import pwd

@@ -1,7 +1,5 @@
 """`zlayerd setup` on machines that move, are replaced, or have an unusual network."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -26,8 +24,8 @@ EXPIRE = f"""
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from cryptography import x509
-from zlayer_native.node.identity.authority import Authority
-from zlayer_native.node.identity.profiles import pem
+from zlayer_native.identity.authority import Authority
+from zlayer_native.identity.profiles import pem
 file = Path("{DATA}/worker/identity/cert.pem")
 old = x509.load_pem_x509_certificate(file.read_bytes())
 sign = Authority.open(Path("/var/lib/other/cluster")).sign_worker

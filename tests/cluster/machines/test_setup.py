@@ -1,7 +1,5 @@
 """`zlayerd setup` and `zlayerd doctor` with real daemons and accounts, in namespaces."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A cluster that grows as servers join it."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from tests.cluster.support.servers import OneServer

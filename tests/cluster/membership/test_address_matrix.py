@@ -1,7 +1,5 @@
 """Each port of each server moves: listed or joined, by file or by flag, alone or all at once."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json
@@ -17,9 +15,9 @@ from tests.cluster.membership.growing import Growing
 from tests.cluster.support.servers import PORTS, OneServer, Servers
 from tests.harness import eventually
 from tests.patience import PATIENCE
-from zlayer_native.node.enroll.client import enroll
-from zlayer_native.node.enroll.retry import RetryPolicy
-from zlayer_native.node.identity.store import IdentityStore
+from zlayer_native.enrollment.client import enroll
+from zlayer_native.enrollment.retry import RetryPolicy
+from zlayer_native.identity.store import IdentityStore
 
 pytestmark = [pytest.mark.cluster, pytest.mark.slow, pytest.mark.timeout(900)]
 

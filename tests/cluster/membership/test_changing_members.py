@@ -1,7 +1,5 @@
 """Modes `single-node`, `raft` and `static` grow, shrink and are restored while services run."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Copies of workers and servers, and a worker that was away for long, on three servers."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import shutil
@@ -16,11 +14,11 @@ from tests.cluster.support.servers import OneServer, Servers, servers
 from tests.harness import event_kinds, eventually
 from tests.patience import PATIENCE
 from zlayer_native import EnrollmentError, IdentityInUse, ServerCopied, Worker, connect
+from zlayer_native.identity import profiles
+from zlayer_native.identity.authority import Authority
+from zlayer_native.identity.keys import load_key
 from zlayer_native.node.config import Config
 from zlayer_native.node.daemon import late_addresses
-from zlayer_native.node.identity import profiles
-from zlayer_native.node.identity.authority import Authority
-from zlayer_native.node.identity.keys import load_key
 from zlayer_native.system.machine import fingerprint
 from zlayer_native.system.processes.exits import NOT_ALLOWED
 

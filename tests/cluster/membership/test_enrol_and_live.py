@@ -1,7 +1,5 @@
 """Enrolment and liveness with one server, twenty real workers and one token."""
 
-from __future__ import annotations
-
 import signal
 from pathlib import Path
 

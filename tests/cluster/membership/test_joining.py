@@ -1,7 +1,5 @@
 """A cluster grows from one server to five with tokens and shrinks to three, while workers run."""
 
-from __future__ import annotations
-
 import base64
 import json
 import os

@@ -1,7 +1,5 @@
 """Every server reports the same details about a worker whose connection has ended."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

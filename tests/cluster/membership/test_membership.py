@@ -1,7 +1,5 @@
 """Servers are lost, removed and moved, and the cluster can recover from each case."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from pathlib import Path

@@ -1,7 +1,5 @@
 """`cluster.node_retention`: the server removes workers some time after they have left."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

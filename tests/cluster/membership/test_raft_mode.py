@@ -1,7 +1,5 @@
 """Mode `raft`: servers that are nodes themselves, and no workers."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

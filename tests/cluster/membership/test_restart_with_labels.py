@@ -1,7 +1,5 @@
 """A worker that restarts with new labels or a new name gets them, if its token allows that."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

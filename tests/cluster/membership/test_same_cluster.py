@@ -1,7 +1,5 @@
 """A cluster that has lost all servers is restored from a backup and a copy of its keys."""
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 from pathlib import Path
@@ -12,8 +10,8 @@ from tests.cluster.membership.growing import Growing, nodes
 from tests.cluster.support.servers import OneServer
 from tests.harness import eventually
 from tests.patience import PATIENCE
-from zlayer_native.node.enroll import client
-from zlayer_native.node.identity.store import IdentityStore
+from zlayer_native.enrollment import client
+from zlayer_native.identity.store import IdentityStore
 
 USAGE_OF_CONFIG, REFUSED = 1, 5
 

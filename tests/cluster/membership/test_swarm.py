@@ -1,7 +1,5 @@
 """A real server paces the heartbeats of an mTLS fleet: no worker is suspected, the cap holds."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 

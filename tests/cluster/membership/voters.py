@@ -1,7 +1,5 @@
 """A cluster of servers in mode `raft`."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from tests.cluster.support.servers import OneServer, Servers

@@ -1,7 +1,5 @@
 """What a host of a test's network loses when its power is cut."""
 
-from __future__ import annotations
-
 import contextlib
 import shlex
 import subprocess

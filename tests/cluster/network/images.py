@@ -1,7 +1,5 @@
 """Images of PostgreSQL, Redis and nginx, made of this machine's programs."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 

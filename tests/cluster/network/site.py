@@ -1,7 +1,5 @@
 """Servers, workers and an outsider with a registry, each on a host of a test's network."""
 
-from __future__ import annotations
-
 import contextlib
 import signal
 import subprocess
@@ -12,6 +10,7 @@ from typing import Any
 
 import pytest
 
+from tests.builds import RELEASE_LEVEL
 from tests.cluster.containers.registry import Registry, busybox
 from tests.cluster.inside.caller import AS_ROOT, open_folder
 from tests.cluster.network.boot import RANGE, Boot
@@ -26,8 +25,6 @@ from zlayer_native.node.temporary.settling import LEVEL_MAX
 MARKS = [pytest.mark.cluster, pytest.mark.timeout(600), AS_ROOT]
 #: Keys that spare a test the waits of a start and a stop.
 QUICK = {"update": {"healthy_for": "0s"}, "stop": {"unready_first": "0s", "timeout": "1s"}}
-#: The feature level of the first release that has private networks.
-_NETWORKS_LEVEL = 7
 _CLIENT = """
 import time, zlayer_native as zl
 with zl.blocking.Client() as client:
@@ -63,7 +60,7 @@ class Site:
     ) -> None:
         #: The `zlayerd` of the workers that start from now on.
         self.program = program
-        level = LEVEL_MAX if program == ZLAYERD else _NETWORKS_LEVEL
+        level = LEVEL_MAX if program == ZLAYERD else RELEASE_LEVEL
         self._cleanup = cleanup
         #: The host of each worker.
         self.hosts = workers
@@ -181,11 +178,12 @@ class Site:
         assert done.returncode == 0, done.stdout + done.stderr
         return done.stdout
 
-    def declare(self, name: str, **keys: Any) -> None:
+    def declare(self, name: str, accept_volumes: Sequence[str] = (), **keys: Any) -> None:
         """Applies a service, which by default answers with its name in the network `shop`."""
         spec = {"name": name, "image": self.box, "exec": serving(name), "network": "shop"}
         spec |= QUICK | keys
-        self.api.services.apply({key: value for key, value in spec.items() if value is not None})
+        declared = {key: value for key, value in spec.items() if value is not None}
+        self.api.services.apply(declared, accept_volumes=accept_volumes)
 
     def service(self, name: str, **keys: Any) -> Replica:
         """As `declare`; returns its first replica once all are healthy."""

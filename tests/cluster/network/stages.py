@@ -1,7 +1,5 @@
 """`compose.yaml` as staging and production, on the workers a, b and c."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess
@@ -35,7 +33,7 @@ class Stage:
         )
         options = ["--env-file", variables, "--out", self.file, "--secrets", secrets]
         compose = shutil.copy(Path(__file__).with_name("compose.yaml"), site.root)
-        site.cli("import", "--network", "--offline", compose, *options)
+        site.cli("import", "--offline", compose, *options)
         site.cli("project", "create", name)
         self.api = site.project(name)
         for secret in secrets.iterdir():

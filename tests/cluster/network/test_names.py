@@ -1,7 +1,5 @@
 """Real programs on three nodes find the names that they would find under Docker."""
 
-from __future__ import annotations
-
 import re
 import signal
 import socket
@@ -73,7 +71,7 @@ def test_a_new_volume_gets_its_slots_host_name_until_the_key_is_set(site: Site) 
     keys = {"volumes": {"data": {"at": "/data"}}, "select": "at=b"}
     site.service("queue", **keys)
     assert re.fullmatch("queue-0-[0-9a-f]{6}", site.sh("queue", "hostname"))
-    site.service("queue", hostname="rabbit", **keys)
+    site.service("queue", hostname="rabbit", accept_volumes=["data"], **keys)
     assert site.sh("queue", "hostname") == "rabbit"
     wait_output(site, "client", "wget -qO- http://rabbit", "queue")
 

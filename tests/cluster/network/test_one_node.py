@@ -1,7 +1,5 @@
 """The keys and verbs of a replica in a network, on a machine whose server is on loopback."""
 
-from __future__ import annotations
-
 import ipaddress
 import shutil
 import socket

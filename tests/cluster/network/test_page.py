@@ -1,7 +1,5 @@
 """The commands of docs/guides/network.md work, in mode single-node on a host of their own."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from tests.builds import ROOT

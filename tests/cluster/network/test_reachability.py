@@ -1,7 +1,5 @@
 """Releases and drains under 100 requests a second, while a node can't follow them."""
 
-from __future__ import annotations
-
 import contextlib
 import re
 import shlex

@@ -1,7 +1,5 @@
 """A sandbox sees the host's /etc, but has its own files for name resolution."""
 
-from __future__ import annotations
-
 from tests.cluster.network.site import MARKS, running_site
 
 pytestmark = MARKS

@@ -3,8 +3,6 @@
 The tests share the cluster. Each can run alone, and the last one takes the cluster apart.
 """
 
-from __future__ import annotations
-
 import contextlib
 import ipaddress
 import itertools

@@ -1,7 +1,5 @@
 """A private network is taken over by the daemons of another release."""
 
-from __future__ import annotations
-
 import contextlib
 import signal
 import socket
@@ -43,7 +41,7 @@ def upgrade(site: Site) -> None:
 
 
 def test_replicas_keep_their_processes_connections_and_host_names() -> None:
-    old = release("6e8c8afa").zlayerd
+    old = release(last_release()).zlayerd
     with running_site(program=old, a=2, b=3) as site, contextlib.ExitStack() as sockets:
         web = site.service("web", select="at=a", publish=["8080:80", "8007:7"], **PROBED)
         db = site.service("db", **DB)

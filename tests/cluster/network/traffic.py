@@ -1,7 +1,5 @@
 """Requests, attempts to connect and captures, each in the namespace of the calling thread."""
 
-from __future__ import annotations
-
 import collections
 import contextlib
 import http.client

@@ -1,7 +1,5 @@
 """Finds every command that the product can suggest, in its source."""
 
-from __future__ import annotations
-
 import ast
 import itertools
 import re

@@ -1,10 +1,8 @@
 """A cluster with projects, and the people who use it."""
 
-from __future__ import annotations
-
 import contextlib
 import os
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Any
 
 import httpx
@@ -48,9 +46,12 @@ class Person:
         declared = {"name": name, "exec": command, "update": {"healthy_for": "0s"}, **keys}
         self.api.services.wait(self.api.services.apply(declared), LONG_PATIENCE)
 
-    def run(self, name: str, script: str, **keys: Any) -> list[str]:
+    def run(
+        self, name: str, script: str, *, accept_volumes: Sequence[str] = (), **keys: Any
+    ) -> list[str]:
         """The output of a job that succeeds."""
-        change = self.api.jobs.apply({"name": name, "exec": ["sh", "-ec", script], **keys})
+        declared = {"name": name, "exec": ["sh", "-ec", script], **keys}
+        change = self.api.jobs.apply(declared, accept_volumes=accept_volumes)
         self.api.jobs.wait(change, LONG_PATIENCE)
         return [line.text for line in self.api.jobs.logs(name) if line.stream == "stdout"]
 

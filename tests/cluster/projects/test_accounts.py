@@ -1,7 +1,5 @@
 """Members whose tokens have accounts of their own, and the policy of their project."""
 
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import Iterator

@@ -3,8 +3,6 @@
 The commands are collected from the source, so a new one is tested without being listed here.
 """
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import json
@@ -93,6 +91,7 @@ NAMED = {
     "run --gang",
     "run -it",
     "sbatch",
+    "secret put",
     "service apply",
     "volume import",
 }

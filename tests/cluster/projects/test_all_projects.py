@@ -1,7 +1,5 @@
 """Lists of all projects, names such as `red/web`, and what ignores a chosen project."""
 
-from __future__ import annotations
-
 import json
 from types import SimpleNamespace
 
@@ -74,7 +72,7 @@ def test_python_lists_all_projects_also_with_one_chosen(site):
         assert {one.project for one in api.queue()} == {"red"}
         assert {one.project for one in api.queue(all_projects=True)} == {"default", "red", "blue"}
         assert "blue..db" in {one.service for one in api.events(all_projects=True)}
-        assert len(api.usage(all_projects=True)) == 3
+        assert len(api.top(all_projects=True)) == 3
 
 
 def test_qualified_names_have_a_slash_in_text_output_and_dots_in_machine_output(site):

@@ -1,7 +1,5 @@
 """`connect()` administers a cluster, and takes names such as `vision/web`."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import stat

@@ -1,7 +1,5 @@
 """Any task can be ended, many jobs removed at once, and what `apply` accepts also starts."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -9,8 +7,8 @@ import pytest
 
 from tests.cluster.projects.team import Person, team
 from tests.harness import eventually
-from tests.patience import LONG_PATIENCE, PATIENCE
-from zlayer_native.errors import InvalidRequest, JobNotFound
+from tests.patience import PATIENCE
+from zlayer_native.errors import InvalidRequest, JobFailed, JobNotFound
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(600)]
 
@@ -72,11 +70,14 @@ def test_a_port_with_a_dot_and_many_variables_reach_the_task(admin: Person) -> N
     assert admin.run("odd", 'test "$PORT_A_B" -gt 0; echo $V2999', **keys) == ["x"]
 
 
-def test_a_limit_of_processes_is_set_or_reported_as_missing(admin: Person) -> None:
+def test_a_limit_of_processes_is_set_or_fails_the_start(admin: Person) -> None:
     script = "cat /sys/fs/cgroup$(sed -n 's/^0:://p' /proc/self/cgroup)/pids.max || true"
-    printed = admin.run("few", script, resources={"pids": 77})
-    assert admin.api.jobs.wait("few", LONG_PATIENCE).job.resources.pids == 77
-    assert printed == ["77"] or "not enforced (pids)" in str(admin.ask("GET", "jobs/few"))
+    try:
+        outcome = admin.run("few", script, resources={"pids": 77})
+    except JobFailed as error:
+        outcome = [str(error)]
+    assert outcome == ["77"] or "resources.pids is not enforced" in outcome[0]
+    assert admin.api.jobs.get("few").job.resources.pids == 77
 
 
 @pytest.mark.parametrize(

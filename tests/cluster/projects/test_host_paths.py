@@ -1,7 +1,5 @@
 """Which links in a replica's paths are followed."""
 
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import Iterator
@@ -11,7 +9,7 @@ from typing import Any
 import pytest
 
 from tests.cluster.inside.caller import AS_ROOT, open_folder, write_tree
-from zlayer_native.errors import InvalidRequest, NoLeader
+from zlayer_native.errors import NoLeader
 from zlayer_native.replicas.account import Ids
 from zlayer_native.replicas.cause import Unsupported
 from zlayer_native.replicas.driver import CannotStart
@@ -118,7 +116,3 @@ async def test_a_link_is_not_trusted_just_because_the_servers_do_not_answer(top:
     with pytest.raises(CannotStart) as raised:
         await resolved(top, Servers(NoLeader("no leader")), "team/sub/link")
     assert raised.value.is_early
-    too_old = InvalidRequest("names nothing that this server has", code="invalid")
-    with pytest.raises(Unsupported, match="belongs to the replica's account"):
-        await resolved(top, Servers(too_old), "team/sub/link", project="red")
-    assert await resolved(top, Servers(too_old), "team/sub/link") == f"{top}/disk"

@@ -1,7 +1,5 @@
 """Creating, changing, choosing and removing projects; owners; backups."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 
@@ -39,7 +37,7 @@ def admin(site):
 def test_an_update_changes_only_what_it_names(admin):
     options = "--quota gpu=4,cpu=0.5,memory=1GiB --weight 2 --max-priority 10 --allow-path /data"
     code, told = admin.cli("project", "create", "vision", *options.split())
-    assert (code, "not kept apart" in told) == (0, True), told
+    assert (code, told) == (0, "created vision")
     ada = admin.invite("vision", "vision")
     ada.serve("web")
     options = "--quota gpu=8,cpu=none --select a=b"
@@ -190,7 +188,7 @@ def test_a_project_is_complete_after_a_restore(site, tmp_path):
     code, said = kim.cli("app", "rollback", "shop", "--wait")
     assert code == 0, said
     assert "release 1000003 began, as a rollback to 1" in said
-    media = {"volumes": {"media": {"shared": True}}}
+    media = {"volumes": {"media": {"shared": True}}, "temporary": True}
     tags = kim.run("reader", "cat $VOLUME_MEDIA/tags", **media)
     assert (tags[:2], tags[-1]) == (["one", "two"], "one")
 

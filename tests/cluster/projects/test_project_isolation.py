@@ -1,7 +1,5 @@
 """A token of project `blue` gets no data of `red` or `default` by any route, stream or verb."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -1,7 +1,5 @@
 """One project does not keep the disk of a server or a worker full for the others."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterator, Sequence
 from contextlib import closing

@@ -1,7 +1,5 @@
 """User text that looks like a qualified name is returned unchanged through every interface."""
 
-from __future__ import annotations
-
 import json
 import random
 import shlex
@@ -35,7 +33,7 @@ class Texts:
         parts = [f"red..{choose(['web', 'main', 'job.0', 'db.0.data', '7'])}{mark}"]
         if not is_word:
             forms = ["red..web", "red/web", "blue..web", "default..web", "red..", "red...x"]
-            forms += ["red..red..web", "(red..job)", "secret red..pw", "project red", "..web"]
+            forms += ["red..red..web", "(red..job)", "secret red..word", "project red", "..web"]
             parts += self._random.sample(forms, 3)
             self._random.shuffle(parts)
         self.written[field] = choose([" ", ", ", "=", ":"]).join(parts)
@@ -70,7 +68,7 @@ def shared_keys(text: Texts, kind: str) -> dict[str, Any]:
     return {
         "env": {"NOTE": text(f"{kind}.spec.env")},
         "files": {"note": {"text": text(f"{kind}.spec.files")}},
-        "env_from_secret": {"HIDDEN": "pw"},
+        "env_from_secret": {"HIDDEN": "word"},
     }
 
 
@@ -82,7 +80,7 @@ def declare(red, text: Texts) -> None:
         answer = red.http.put(f"/api/v1/{kind}/{name}", params=note, json=body)
         assert answer.is_success, answer.text
 
-    red.api.secrets.put("pw", text("secret"))
+    red.api.secrets.put("word", text("secret"))
     red.api.values.put(f"red/{text('value.key', is_word=True)}", text("value.content").encode())
     script = 'echo "$1"; echo "$HIDDEN"; cat "$REPLICA_FILES/note"; echo; echo "$NOTE"'
     web = {

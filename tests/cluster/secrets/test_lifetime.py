@@ -1,7 +1,5 @@
 """Secrets and artifacts survive rotations, new servers and restores, and work in each mode."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import shutil
@@ -148,7 +146,9 @@ def test_every_node_gets_a_changed_secret(tmp_path: Path, mode: type[Servers]) -
 
 
 @pytest.mark.slow
-async def test_a_value_that_breaks_the_service_is_rolled_back(tmp_path: Path) -> None:
+async def test_a_value_that_breaks_the_service_is_reported_and_can_be_replaced(
+    tmp_path: Path,
+) -> None:
     update = {"healthy_for": "2s", "order": "stop_first"}
     app = App(tmp_path, update=update, restart={"on": "never"})
     config = tmp_path / "node.json"
@@ -167,6 +167,9 @@ async def test_a_value_that_breaks_the_service_is_rolled_back(tmp_path: Path) ->
             assert await cluster.secrets.put("db", "wrong") == zl.SecretChange(
                 "db", 2, True, ("app",)
             )
+            with pytest.raises(zl.RolloutFailed, match="app does not start with a new"):
+                await cluster.services.wait("app", timeout=PATIENCE)
+            await cluster.secrets.put("db", PASSWORD, wait=True, timeout=PATIENCE)
             _, folder = await asyncio.to_thread(app.next_replica, PASSWORD, KEY)
             listed = [(one.name, one.services) for one in await cluster.secrets.list()]
             assert listed == [("db", ("app",)), ("key", ("app",))]

@@ -1,7 +1,5 @@
 """A secret reaches the replicas that name it, and appears nowhere else."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import contextlib
@@ -20,7 +18,7 @@ from tests.harness import Cluster, cluster, eventually
 from tests.patience import PATIENCE
 from zlayer_native._bridge.client import Client
 from zlayer_native.errors import NotAssigned
-from zlayer_native.node.identity.store import IdentityStore
+from zlayer_native.identity.store import IdentityStore
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(300)]
 
@@ -91,6 +89,35 @@ def test_the_search_finds_a_secret_in_each_spelling() -> None:
     value = secrets.token_hex(12).encode()
     places = {str(shift): base64.b64encode(b"x" * shift + value + b"yz") for shift in range(3)}
     assert leaks({**places, "plain": value, "other": b"none"}, value) == ["0", "1", "2", "plain"]
+
+
+def test_a_password_is_refused_in_env_and_hidden_from_the_scope_read(tmp_path: Path) -> None:
+    declared = {"exec": ["run"], "env": {"DB_PASSWORD": "hunter2"}}
+    allowed = declared | {"allow_plaintext": ["DB_PASSWORD", "OTHER"]}
+    with cluster(tmp_path) as running:
+        api = running.client
+        release = {"declarations": [{"name": "app", **declared}]}
+        refused = [api.post("/api/v1/applications/shop/releases", json=release)]
+        for path in (SERVICE, "/api/v1/jobs/once"):
+            refused.append(api.put(path, json=declared))
+            assert api.put(path, json=allowed).status_code == 201
+            stored = api.get(path).json()["spec"]
+            assert stored["env"] == declared["env"]
+            assert api.put(path, json=stored).json()["version"] == 1
+        for answer in refused:
+            assert (answer.status_code, "env.DB_PASSWORD" in answer.text) == (400, True)
+
+        made = api.post("/api/v1/cluster/api-tokens", json={"name": "reader", "scope": "read"})
+        reader = {"Authorization": f"Bearer {made.json()['secret']}"}
+        for path in (
+            *(SERVICE, f"{SERVICE}/versions/1", "/api/v1/jobs/once"),
+            "/api/v1/jobs?tasks=true&env_prefix=DB",
+        ):
+            assert "hunter2" in api.get(path).text, path
+            answer = api.get(path, headers=reader)
+            assert (answer.status_code, "hunter2" in answer.text) == (200, False), path
+        masked = api.get(SERVICE, headers=reader).json()["spec"]
+        assert "placeholder" in api.put(SERVICE, json=masked).json()["detail"]
 
 
 def test_a_secret_reaches_its_replicas_and_nothing_else(tmp_path: Path) -> None:

@@ -1,7 +1,5 @@
 """A service that uses secrets, and reports hashes of what it was given."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import json

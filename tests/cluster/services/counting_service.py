@@ -1,7 +1,5 @@
 """A service that counts its starts in a volume."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

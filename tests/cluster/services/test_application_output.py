@@ -1,7 +1,5 @@
 """The warnings of every way to apply, and the logs of an application."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import subprocess
@@ -52,44 +50,44 @@ def test_every_way_to_apply_gives_the_same_warnings(
 ) -> None:
     remote.services.apply(service("queue"))
     Path("app.env").write_text("A=$B\n")
-    keys = {"env_file": "app.env", "env": {"C": "${var.c}", "D": "${QUEUE_PORT_NONE}"}}
+    keys = {"env_file": "app.env"}
     file = written({"name": kind, "kind": kind, "exec": ["sleep", "600"], "needs": "queue", **keys})
     said = {"one": str(getattr(remote, f"{kind}s").apply(file).notes)}
     said["all"] = str(remote.apply(file)[0].notes) + caplog.text
     for verb in (f"{kind} apply", "apply", f"apply --app {kind}"):
         command = [*ZLAYERD, *verb.split(), "-f", file]
         said[verb] = subprocess.run(command, capture_output=True, text=True, check=True).stderr
-    expected = ("$NAME without braces", "has no `vars`", "queue gives only")
-    counts = {way: [*map(text.count, expected)] for way, text in said.items()}
-    assert counts == {way: [1, 1, 1] for way in said}
+    counts = {way: text.count("$NAME without braces") for way, text in said.items()}
+    assert counts == dict.fromkeys(said, 1)
 
 
-def test_apply_warns_about_a_volume_of_another_application(remote: zl.blocking.Connection) -> None:
+def test_apply_refuses_a_volume_of_another_application(remote: zl.blocking.Connection) -> None:
     db, media = service("db", volumes={"data": {}}), {"media": {"shared": True}}
     web, other = service("web", volumes=media), service("other", volumes=media)
     assert warnings(remote, "blog", db, web) == ""
     assert warnings(remote, "blog", web, prune=True) == ""
     assert warnings(remote, "blog", db, web, other, dry_run=True) == ""
-    shared = warnings(remote, "wiki", other, dry_run=True)
-    assert "volume media, which is used by web, which is not part of wiki" in shared
+    with pytest.raises(zl.InvalidRequest, match="media is used by web"):
+        warnings(remote, "wiki", other, dry_run=True)
 
     remote.apps.remove("blog", wait=True)
-    assert "volume db.0.data" in str(remote.services.apply(db, dry_run=True).notes)
-    left = warnings(remote, "wiki", db, other)
-    assert "volume db.0.data, which was made" in left
-    assert "volume media, which was made" in left
+    with pytest.raises(zl.InvalidRequest, match=r"db\.0\.data already exists"):
+        remote.services.apply(db, dry_run=True)
+    with pytest.raises(zl.InvalidRequest, match="--accept-volume data --accept-volume media"):
+        warnings(remote, "wiki", db, other)
+    assert "wiki" not in [app.name for app in remote.apps.list()]
+    assert warnings(remote, "wiki", db, other, accept_volumes=["data", "media"]) == ""
     assert warnings(remote, "wiki", db, other) == ""
 
 
-def test_apply_does_not_warn_about_a_volume_of_another_project(
-    remote: zl.blocking.Connection,
-) -> None:
+def test_a_volume_of_another_project_is_no_obstacle(remote: zl.blocking.Connection) -> None:
     remote.projects.create("staging")
     store = service("store", volumes={"data": {}})
     with zl.blocking.connect(project="staging") as staging:
         warnings(staging, "first", store)
         staging.apps.remove("first", wait=True)
-        assert "store.0.data" in warnings(staging, "second", store, dry_run=True)
+        with pytest.raises(zl.InvalidRequest, match=r"store\.0\.data"):
+            warnings(staging, "second", store, dry_run=True)
     assert warnings(remote, "second", store, dry_run=True) == ""
 
 

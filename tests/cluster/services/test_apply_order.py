@@ -1,7 +1,5 @@
 """A slow apply never overwrites a change that was submitted after it."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterator
 from pathlib import Path

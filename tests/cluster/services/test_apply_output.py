@@ -1,7 +1,5 @@
 """What `zlayerd apply` prints."""
 
-from __future__ import annotations
-
 import yaml
 
 from tests.cluster.support.operating import Operator

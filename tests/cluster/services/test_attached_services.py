@@ -1,7 +1,5 @@
 """Attached services: programs with a `Worker` run the replicas that a real server hands them."""
 
-from __future__ import annotations
-
 import json
 import re
 import sys

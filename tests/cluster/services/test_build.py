@@ -1,7 +1,5 @@
 """`build` on real workers."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Concurrent changes of a service are serialized, and survive a change of leader."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Iterator

@@ -18,6 +18,6 @@ def test_a_drain_names_the_pinned_services_and_no_others(tmp_path):
             running.client.put(f"/api/v1/services/{name}", json=service).raise_for_status()
         eventually(lambda: running.nodes()["a"]["replicas"] == 2, within=60, what="the replicas")
         assert running.nodes()["a"]["pinned_services"] == ["redis"]
-        said = running.cli_result("node", "drain", "a", "--detach").stderr
+        said = running.cli_result("node", "drain", "a", "--allow-downtime", "--detach").stderr
         assert "warning: redis.0 on a will be down: it is pinned" in said
-        assert "web" not in said
+        assert "warning: web" not in said

@@ -30,7 +30,7 @@ def test_stop_first_services_are_listed_as_down_until_undrain(zlayer_cluster):
     apply(zlayer_cluster, "single", singleton=True)
     apply(zlayer_cluster, "first", update=STOP_FIRST)
     apply(zlayer_cluster, "pinned", place={"affinity": "pin"})
-    zlayer_cluster.zlayerd("node", "drain", "worker-1")
+    zlayer_cluster.zlayerd("node", "drain", "worker-1", "--allow-downtime")
 
     def explained():
         rows = zlayer_cluster.zlayerd("service", "ls", "-A").splitlines()
@@ -41,10 +41,11 @@ def test_stop_first_services_are_listed_as_down_until_undrain(zlayer_cluster):
     wait_healthy(zlayer_cluster, single=1, first=1, pinned=1)
 
 
-def test_other_replicas_keep_serving_and_hold_up_the_drain(zlayer_cluster):
+def test_by_default_replicas_keep_serving_and_hold_up_the_drain(zlayer_cluster):
+    apply(zlayer_cluster, "single", singleton=True)
     apply(zlayer_cluster, "plain")
     apply(zlayer_cluster, "several", replicas=3, update=STOP_FIRST)
     with pytest.raises(subprocess.CalledProcessError) as late:
         zlayer_cluster.zlayerd("node", "drain", "worker-1", "--deadline", "2s")
     assert late.value.returncode == 3
-    wait_healthy(zlayer_cluster, plain=1, several=3)
+    wait_healthy(zlayer_cluster, single=1, plain=1, several=3)

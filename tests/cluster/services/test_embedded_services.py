@@ -1,7 +1,5 @@
 """Services in a cluster that is embedded in programs: real guards and processes, no daemon."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import sys

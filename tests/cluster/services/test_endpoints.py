@@ -1,7 +1,5 @@
 """Addresses and endpoints in the modes whose servers run the replicas themselves."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import pickle

@@ -1,7 +1,5 @@
 """Programs that fail, and work that waits, on real workers. The simulator checks the times."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """A log that nobody reads stops no daemon, and a daemon that is frozen is not `ok`."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal

@@ -4,8 +4,6 @@ Most take seconds of waiting, so all are made at once on one cluster. They are m
 and the suggested command is then run as printed, with a token that may only read.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re

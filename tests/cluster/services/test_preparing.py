@@ -119,7 +119,7 @@ def test_a_successor_is_installed_with_its_own_secret_and_a_warning_is_shown(tmp
             found = until(running, lambda found: "401" in found["replicas"][0]["detail"])
             assert states(found) == [(1, "healthy")]
             put(running.client, "index", package_index.PASSWORD.encode())
-            found = until(running, lambda found: states(found) == [(3, "healthy")])
+            found = until(running, lambda found: states(found) == [(2, "healthy")])
             assert "warning: the project fails to build" in found["replicas"][0]["detail"]
             text = logs(running)
             assert ("no tag is found" in text, "-word" in text) == (True, False)

@@ -1,7 +1,5 @@
 """The manual's table of the consistency of reads, against real servers."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """The leader is killed in each step of a replacement, and its successor carries on from there."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -79,7 +77,7 @@ def test_an_old_replica_runs_until_its_dependant_has_followed(running: Cluster) 
     services.set("hold-starts.app")
     services.declare("db", ports={"sql": "auto"}, env={"RELEASE": "2"})
 
-    services.wait_for("app", (1, "a", "healthy"), (2, "a", "starting"))
+    services.wait_for("app", (1, "a", "healthy"), (1, "a", "starting"))
     kill_leader(running)
     eventually(
         lambda: "app to restart with the new address" in waits_of(running, "db"),
@@ -90,5 +88,5 @@ def test_an_old_replica_runs_until_its_dependant_has_followed(running: Cluster) 
     services.clear("hold-starts.app")
 
     services.wait_for("db", (2, "a", "healthy"))
-    services.wait_for("app", (2, "a", "healthy"))
+    services.wait_for("app", (1, "a", "healthy"))
     assert (services.starts("db"), services.starts("app")) == (2, 2)

@@ -1,7 +1,5 @@
 """Routes, their claims and their probes. `programs/test_ingress.py` has Traefik itself."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 
@@ -148,6 +146,7 @@ def test_routes_are_listed_with_the_middlewares_that_an_ingress_lacks(operator: 
         release_of_front = {"declarations": [front], "prune": True, "dry_run": dry_run}
         done = operator.call("POST", "applications/shop/releases", token, json=release_of_front)
         assert "guarded.test/admin go to front, and no longer pass staff, other@docker" in done.text
+        assert done.status_code == 400
 
 
 def test_a_certificate_and_key_that_do_not_match_stop_no_replica(
@@ -156,13 +155,13 @@ def test_a_certificate_and_key_that_do_not_match_stop_no_replica(
     def put(name: str, number: int) -> None:
         operator.zlayerd("secret", "put", name, str(tmp_path / f"{number}.{name}"))
 
-    def once(phase: str, version: int) -> dict[str, Any]:
+    def once(health: str) -> dict[str, Any]:
         def shown() -> Any:
             found = operator.call("GET", "services/tls").json()
-            is_there = found["phase"] == phase and len(found["versions"]) >= version
+            is_there = found["verdict"]["health"] == health
             return is_there and found["ready"] == len(found["replicas"]) == 1 and found
 
-        return eventually(shown, within=PATIENCE, what=f"{phase} of version {version}")
+        return eventually(shown, within=PATIENCE, what=health)
 
     for number in (1, 2, 3):
         make_certificate(tmp_path, number)
@@ -172,17 +171,18 @@ def test_a_certificate_and_key_that_do_not_match_stop_no_replica(
     keys = {"exec": ["sleep", "600"], "files": files, "certificates": {"tls.crt": "tls.key"}}
     operator.deploy("tls", **keys, update={"order": "stop_first", "healthy_for": "0s"})
     for number, first, second in ((2, "crt", "key"), (3, "key", "crt")):
-        (before,) = once("done", 2 * number - 3)["replicas"]
+        (before,) = once("ok")["replicas"]
         put(first, number)
-        failed = once("rolled_back", 2 * number - 2)
+        failed = once("degraded")
         assert failed["replicas"][0]["fence"] == before["fence"]
         assert "does not fit the key in secret key" in failed["verdict"]["reason"]
         assert "secret put --from-folder" in failed["verdict"]["reason"]
         put(second, number)
-    assert once("done", 5)["replicas"][0]["version"] == 5
+    (after,) = once("ok")["replicas"]
+    assert (after["version"], after["fence"] > before["fence"]) == (1, True)
 
 
-def test_commands_warn_when_they_expose_a_protected_path_or_undo_a_scale(
+def test_exposing_a_protected_path_is_refused_and_undoing_a_scale_is_named(
     operator: Operator,
 ) -> None:
     def release(*declarations: dict[str, Any]) -> str:
@@ -196,10 +196,18 @@ def test_commands_warn_when_they_expose_a_protected_path_or_undo_a_scale(
     assert release(private) == ""
     operator.call("POST", "services/private/scale", json={"replicas": 4}).raise_for_status()
     assert "private: `replicas` scales it from 4 to 0" in release(private)
-    warning = "open.test/admin go to public, and no longer pass staff"
-    assert warning in operator.call("DELETE", "applications/open").text
-    operator.deploy(**private | {"name": "alone"})
-    assert warning in operator.call("DELETE", "services/alone").text
+    moved = private | site("open.test", "/staff")
+    for method, path, body in (
+        ("DELETE", "applications/open", None),
+        ("DELETE", "services/private", None),
+        ("PUT", "services/private", moved),
+    ):
+        refused = operator.call(method, path, json=body)
+        assert refused.status_code == 400
+        assert "open.test/admin go to public, and no longer pass staff" in refused.text
+    del private["route"]["middlewares"]
+    release(private)
+    operator.call("DELETE", "applications/open").raise_for_status()
 
 
 def test_a_build_without_an_artifact_checks_the_files(operator: Operator) -> None:

@@ -1,7 +1,5 @@
 """`service logs` with real daemons: much output, tiny pieces, cut characters, a lost worker."""
 
-from __future__ import annotations
-
 import json
 import sys
 from pathlib import Path

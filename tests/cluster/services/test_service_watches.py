@@ -1,7 +1,5 @@
 """Service watches: what a client receives while leaders, replicas and services change."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import sys

@@ -1,7 +1,5 @@
 """Services with real daemons, guards and processes, as an operator sees them."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import signal

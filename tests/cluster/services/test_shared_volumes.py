@@ -1,7 +1,5 @@
 """Volumes that services and jobs share, on real workers: docs/guides/volumes.md."""
 
-from __future__ import annotations
-
 import io
 import json
 import shutil
@@ -80,7 +78,7 @@ def test_a_shared_volume_is_moved_imported_lost_and_removed_after_its_last_user(
         assert own == {(name, "worker-1") for name in ("media", "static", "db.0.data")}
         assert not folder_on(operator, "worker-2").exists()
 
-        api.volumes.export("media", archive := io.BytesIO())
+        api.volumes.export("media", archive := io.BytesIO(), live=True)
         (here / "newer").touch()
         api.volumes.import_("media", io.BytesIO(archive.getvalue()))
         wait_for_starts(here, "fill", *["web"] * 6)
@@ -88,7 +86,7 @@ def test_a_shared_volume_is_moved_imported_lost_and_removed_after_its_last_user(
 
         operator.zlayerd("service", "rm", "web", "--yes", "--wait")
         shutil.move(here, away := operator.folder / "away")
-        api.services.apply(user("late"))
+        api.services.apply(user("late"), accept_volumes=["media"])
 
         def reason() -> str:
             return str(operator.call("GET", "services/late").json()["verdict"]["reason"])
@@ -133,5 +131,5 @@ def test_in_mode_static_every_node_learns_of_a_shared_volume_and_its_move(tmp_pa
         wait_for_starts(source.data / path, "web")
         post("/api/v1/volumes/static/move", {})
         wait_for_starts(target.data / path, "web", "web")
-        post("/api/v1/services/worker", user("worker"), "PUT")
+        post("/api/v1/services/worker?accept_volumes=media", user("worker"), "PUT")
         wait_for_starts(target.data / path, "web", "web", "worker")

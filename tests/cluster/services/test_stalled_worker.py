@@ -1,7 +1,5 @@
 """A guard or a daemon that hangs. The rules are in `job_tests/stalls.rs`."""
 
-from __future__ import annotations
-
 import json
 import signal
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """A stall in mode `static`, where each node lists the nodes by its own probes."""
 
-from __future__ import annotations
-
 from contextlib import closing
 from pathlib import Path
 

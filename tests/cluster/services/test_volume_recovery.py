@@ -1,7 +1,5 @@
 """Data that is missing or found, in the modes in which servers run replicas themselves."""
 
-from __future__ import annotations
-
 import shutil
 from contextlib import closing
 from pathlib import Path

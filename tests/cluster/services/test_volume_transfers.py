@@ -1,7 +1,5 @@
 """Export, import and move of volumes between real workers: docs/guides/volumes.md."""
 
-from __future__ import annotations
-
 import io
 import os
 import subprocess
@@ -26,6 +24,7 @@ from zlayer_native.errors import (
     NodeNotFound,
     ProjectNotFound,
     Refused,
+    VolumeInUse,
     VolumeNotFound,
 )
 
@@ -70,6 +69,26 @@ def test_a_volume_is_exported_moved_and_imported(
     started(operator, "db", 2)
     assert ((path / "rows").read_bytes(), (path / "newer").exists()) == (rows, False)
     assert sorted(folders(operator, "db.0")) == [path, path.with_name("wal")]
+
+
+def test_an_export_fails_if_a_file_changes_unless_it_is_live(
+    operator: Operator, api: Any, tmp_path: Path
+) -> None:
+    script = "cd $VOLUME_DATA; echo >>starts; while :; do echo >>log; sleep 0.005; done"
+    operator.deploy("busy", **KEYS | {"exec": ["sh", "-c", script]})
+    Path(started(operator, "busy", 1)["path"], "rows").write_bytes(bytes(32 << 20))
+    (archive := tmp_path / "busy.tar").write_text("last night's")
+    export = ("volume", "export", "busy.0.data", "--file", str(archive))
+    assert "changed during the export" in operator.refused(*export)
+    with archive.open("ab") as file, pytest.raises(VolumeInUse, match="--live"):
+        api.volumes.export("busy.0.data", file)
+    assert ([*tmp_path.iterdir()], archive.read_text()) == ([archive], "last night's")
+    assert "not both" in operator.refused(*export, "--live", "--stop")
+    operator.zlayerd(*export, "--live")
+    with tarfile.open(archive) as tar:
+        assert "./rows" in tar.getnames()
+    operator.zlayerd("service", "rm", "busy", "--yes", "--wait")
+    api.volumes.remove("busy.0.data")
 
 
 def test_a_move_and_an_import_keep_whether_data_is_named_after_its_node(
@@ -185,7 +204,7 @@ def test_a_project_reaches_only_its_own_volumes_and_a_drain_moves_all(
             lab.volumes.adopt_all()
         lab.volumes.import_("mine.0.data", io.BytesIO(archive.getvalue()), node=node)
         assert operator.call(
-            "PUT", "services/mine", token, json={"name": "mine", **KEYS}
+            "PUT", "services/mine?accept_volumes=data", token, json={"name": "mine", **KEYS}
         ).is_success
         assert [(one.project, one.node) for one in lab.volumes.list()] == [("lab", node)]
     started(operator, "mine", 1, token)

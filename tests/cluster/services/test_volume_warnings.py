@@ -1,6 +1,4 @@
-"""An apply warns of the volumes that it leaves unused, and its commands carry the data over."""
-
-from __future__ import annotations
+"""An apply gives no program other data unasked, and names the data that it leaves unused."""
 
 import json
 import re
@@ -41,6 +39,12 @@ def apply(caller: Caller, file: Path, *options: str) -> str:
     return warnings
 
 
+def refusal(caller: Caller, file: Path, *options: str) -> str:
+    code, _, error = caller.cli("apply", "-f", file, *options)
+    assert code == 1, error
+    return " ".join(error.split())
+
+
 def commands_in(warnings: str) -> list[str]:
     return re.findall(r"`zlayerd (volume (?:export|import) [^`]*)`", warnings)
 
@@ -60,8 +64,11 @@ def test_the_commands_carry_the_data_over_as_printed(
     apply(caller, write(tmp_path, **{old: {"data": {}}}), *options, "--wait")
     caller.sh(old, 'echo order-17 >"$VOLUME_DATA/rows"')
     renamed = write(tmp_path, **{new: {volume: {}}})
-    planned = apply(caller, renamed, *options, "--dry-run")
-    warnings = apply(caller, renamed, *options, "--wait")
+    before = {service.name: service.version for service in caller.api.services.list()}
+    assert f"--accept-volume {volume}" in refusal(caller, renamed, *options)
+    assert {service.name: service.version for service in caller.api.services.list()} == before
+    planned = apply(caller, renamed, *options, "--accept-volume", volume, "--dry-run")
+    warnings = apply(caller, renamed, *options, "--accept-volume", volume, "--wait")
     assert f"volume {new}.0.{volume} starts empty" in warnings
     assert commands_in(planned) == commands_in(warnings)
     for command in commands_in(warnings):
@@ -86,50 +93,62 @@ def test_a_shared_volume_that_loses_all_users_is_named_once(caller: Caller, tmp_
         assert warnings.count("volume media is left unused") == 1, option
 
 
-def test_a_volume_that_gives_its_path_to_another_is_named(caller: Caller, tmp_path: Path) -> None:
-    def mount(**paths: str) -> str:
-        volumes = {name: {"at": path} for name, path in paths.items()}
-        service = {"name": "wiki", "exec": ["true"], "sandbox": True, "replicas": 0}
-        (file := tmp_path / "wiki.yaml").write_text(json.dumps(service | {"volumes": volumes}))
-        return apply(caller, file)
-
-    mount(data="/old")
-    assert "its data is in" not in mount(data="/pages")
-    warnings = mount(data="/cache", data2="/pages")
-    assert "/pages gets volume data2, but its data is in volume data" in warnings
-
-
-def test_a_shared_volume_that_passes_to_other_services_is_named(
+def test_only_files_of_one_folder_or_one_apply_share_a_volume_unasked(
     caller: Caller, tmp_path: Path
 ) -> None:
-    def mount(**volumes: str) -> str:
-        keys = {"exec": ["true"], "sandbox": True, "replicas": 0}
-        services = (
-            {"name": name, "volumes": {volume: {"at": "/data", "shared": True}}, **keys}
-            for name, volume in volumes.items()
-        )
-        (file := tmp_path / "blog.yaml").write_text("\n---\n".join(map(json.dumps, services)))
-        return apply(caller, file)
+    def site(name: str, volume: str = "pages") -> Path:
+        (folder := tmp_path / name).mkdir()
+        return write(folder, **{name: {volume: {"shared": True}}})
 
-    mount(blog="files")
-    assert "its data is in" not in mount(album="files", blog="files")
-    warnings = mount(album="files", blog="files-2")
-    assert "/data gets volume files-2, but its data is in volume files, which album" in warnings
+    blog, wiki = site("blog"), site("wiki")
+    apply(caller, blog)
+    assert "the shared volume pages is used by blog" in refusal(caller, wiki)
+    (beside := blog.with_name("backup.yaml")).write_text(blog.read_text().replace("blog", "backup"))
+    caller.api.services.apply(beside)
+    apply(caller, wiki, "-f", str(blog), "--dry-run")
+    apply(caller, site("left", "new"), "-f", str(site("right", "new")))
+    apply(caller, wiki, "--accept-volume", "pages")
+    apply(caller, wiki)
 
 
-def test_a_service_that_returns_to_its_volume_is_told_its_host_name(
+@pytest.mark.parametrize(("name", "volume"), [("diary", {}), ("album", {"shared": True})])
+def test_an_unused_volume_returns_unasked_only_to_the_file_that_had_it(
+    caller: Caller, tmp_path: Path, name: str, volume: dict[str, bool]
+) -> None:
+    own = write(tmp_path, **{name: {name: volume}})
+    apply(caller, own, "--wait")
+    caller.shown("service", "rm", name, "--yes", "--wait")
+    (other := tmp_path / "other.yaml").write_text(own.read_text())
+    assert "already exists" in refusal(caller, other)
+    apply(caller, own)
+
+
+def test_other_storage_takes_the_path_of_a_volume_only_with_consent(
+    caller: Caller, tmp_path: Path
+) -> None:
+    def declare(**volumes: dict[str, Any]) -> Path:
+        service = {"name": "notes", "exec": ["true"], "sandbox": True, "replicas": 0}
+        (file := tmp_path / "notes.yaml").write_text(json.dumps(service | {"volumes": volumes}))
+        return file
+
+    apply(caller, declare(data={"host": "/srv/notes", "at": "/pages"}))
+    error = refusal(
+        caller, declare(data={"host": "/srv/notes", "at": "/old"}, new={"at": "/pages"})
+    )
+    assert "volume new would take the place of the node's /srv/notes" in error
+
+
+def test_a_volume_returns_to_its_service_only_under_the_same_host_name(
     caller: Caller, tmp_path: Path
 ) -> None:
     options = ("--app", "orders", "--prune")
     apply(caller, write(tmp_path, broker={"data": {}}), *options, "--wait")
     apply(caller, write(tmp_path, placeholder={}), *options, "--wait")
     file = write(tmp_path, broker={"data": {}})
-    assert "host name" not in apply(caller, file, *options, "--dry-run")
-    service = json.loads(file.read_text()) | {"sandbox": True, "network": "shop"}
-    for keys, hostname in (({"hostname": "mq"}, "mq"), ({}, "the default")):
-        file.write_text(json.dumps(service | keys))
-        warnings = apply(caller, file, *options, "--dry-run")
-        assert f"its host name is {hostname}, and volume broker.0.data" in warnings
+    apply(caller, file, *options, "--dry-run")
+    renamed = json.loads(file.read_text()) | {"sandbox": True, "network": "shop", "hostname": "mq"}
+    file.write_text(json.dumps(renamed))
+    assert "volume broker.0.data already exists" in refusal(caller, file, *options)
 
 
 def test_the_commands_work_when_a_volume_becomes_shared_and_its_service_stops_slowly(
@@ -140,7 +159,7 @@ def test_the_commands_work_when_a_volume_becomes_shared_and_its_service_stops_sl
     file = write(tmp_path, store={"rows": {"shared": True}})
     slow = {"exec": ["sh", "-c", "trap '' TERM; sleep 600"], "stop": {"timeout": "2s"}}
     file.write_text(json.dumps(json.loads(file.read_text()) | slow))
-    for command in commands_in(apply(caller, file, "--wait")):
+    for command in commands_in(apply(caller, file, "--accept-volume", "rows", "--wait")):
         caller.shown(*shlex.split(command), cwd=tmp_path)
     caller.api.services.wait("store", PATIENCE)
     assert caller.sh("store", 'cat "$VOLUME_ROWS/table"') == "order-17\n"

@@ -1,15 +1,16 @@
 """Volumes on real workers: docs/guides/volumes.md."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 from typing import Any
+
+import pytest
 
 from tests.cluster.services.counting_service import KEYS, started
 from tests.cluster.support.operating import Operator
 from tests.harness import eventually
 from tests.patience import PATIENCE
+from zlayer_native.errors import ApiError
 
 
 def test_a_volume_outlives_versions_and_its_service_until_it_is_removed(operator: Operator) -> None:
@@ -24,7 +25,9 @@ def test_a_volume_outlives_versions_and_its_service_until_it_is_removed(operator
     row = rf"kept\.0\.data +default +{first['node']} +\d.*B +unused"
     eventually(lambda: re.search(row, operator.zlayerd("volume", "ls")), within=PATIENCE, what=row)
     operator.deploy("neighbour", place={"node": first["node_id"]})
-    operator.deploy("kept", **KEYS)
+    with pytest.raises(ApiError, match="--accept-volume data"):
+        operator.deploy("kept", **KEYS)
+    operator.deploy("kept", accept_volumes=["data"], **KEYS)
     assert started(operator, "kept", 3)["path"] == first["path"]
     operator.zlayerd("service", "stop", "kept", "--wait")
     away = Path(first["path"]).rename(operator.folder / "away")
@@ -60,10 +63,10 @@ def test_the_notes_of_a_change_explain_rollbacks_and_kept_volumes(
 
 
 def test_a_rollback_after_a_changed_secret_returns_to_the_earlier_code(operator: Operator) -> None:
-    def rolled_out(version: int) -> None:
+    def rolled_out(version: int, phase: str = "done") -> None:
         def is_done() -> bool:
             service = operator.service("rotated", wait=False)
-            return (service.version, service.phase) == (version, "done")
+            return (service.version, service.phase) == (version, phase)
 
         eventually(is_done, within=PATIENCE, what=f"version {version} is rolled out")
 
@@ -71,14 +74,14 @@ def test_a_rollback_after_a_changed_secret_returns_to_the_earlier_code(operator:
     for release in "12":
         operator.deploy("rotated", env={"RELEASE": release}, env_from_secret={"KEY": "rotated"})
         rolled_out(int(release))
-    operator.zlayerd("secret", "put", "rotated", input="new")
-    rolled_out(3)
+    operator.zlayerd("secret", "put", "rotated", "--wait", input="new")
+    rolled_out(2)
     notes = operator.call("POST", "services/rotated/rollback", json={}).json()["notes"]
-    said = "from version 3 to version 1, which differs in env.RELEASE; it gets the current values"
+    said = "from version 2 to version 1, which differs in env.RELEASE; it gets the current values"
     assert said in " ".join(notes)
-    rolled_out(1)
+    rolled_out(1, "rolled_back")
     again = operator.call("POST", "services/rotated/rollback", json={})
-    assert "a rollback to version 1 was made already" in again.json()["detail"]
+    assert "a rollback to version 1 was made already" in again.text
     operator.call("DELETE", "services/rotated").raise_for_status()
 
 

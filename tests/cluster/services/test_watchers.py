@@ -1,7 +1,5 @@
 """Servers cache only the services that are watched, and watchers see no difference."""
 
-from __future__ import annotations
-
 import contextlib
 from pathlib import Path
 

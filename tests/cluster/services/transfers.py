@@ -1,7 +1,5 @@
 """Helpers for tests that move volumes between two workers."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from tests.cluster.support.operating import Operator

@@ -1,7 +1,5 @@
 """In mode `static`, probes and the HTTP API share a port, and tokens work at every node."""
 
-from __future__ import annotations
-
 import contextlib
 import ssl
 

@@ -1,7 +1,5 @@
 """In mode `static`, wrong wall clocks change neither node health nor the leader."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator, Sequence
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Mode `static`: nodes without a vote, of which the lowest healthy one leads."""
 
-from __future__ import annotations
-
 import json
 import sys
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """A static cluster loses its leader in each way: all others name the same next one."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """In mode `static`, acknowledged changes survive a leader that is killed while they arrive."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Output and WebSockets on three servers, with a worker that is connected to the first."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

@@ -1,7 +1,5 @@
 """One worker that beats all the time at one server: how long none of its beats was answered."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import sys

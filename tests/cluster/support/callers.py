@@ -1,7 +1,5 @@
 """Clients and workers with every grant, and the long calls that they make."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import tempfile
@@ -12,7 +10,7 @@ from typing import Any
 import zlayer_native as zl
 from tests.cluster.support.servers import OneServer, Servers
 from tests.patience import PATIENCE
-from zlayer_native.node.worker.server_list import ServerList
+from zlayer_native.enrollment.server_list import ServerList
 
 GRANTS = ("kv:rw:", "lock:", "elect:", "nodes:read", "services:read")
 

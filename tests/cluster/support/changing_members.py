@@ -1,7 +1,5 @@
 """Servers that are nodes themselves, each with a mode and a list of its own, and their services."""
 
-from __future__ import annotations
-
 import json
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """Clients that use a few keys, a lock and a fenced counter all the time, and what they saw."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import random

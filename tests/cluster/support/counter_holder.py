@@ -3,8 +3,6 @@
 It prints a JSON line for each write and each pause, and ends when its standard input does.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os
@@ -49,7 +47,7 @@ def _increment(client: blocking.Client, prefix: str, chance: random.Random, is_f
         }
         write = {"value": value, "fence": lock.fence, "began": time.monotonic()}
         try:
-            revision = client.values.transact(writes, if_held=lock if is_fenced else None)
+            revision = client.values.transact(writes, if_held=None if is_fenced else False)
             _report(kind="written", **write, revision=revision, ended=time.monotonic())
         except zl.LockNotHeld:
             _report(kind="refused", **write)

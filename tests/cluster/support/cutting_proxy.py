@@ -1,7 +1,5 @@
 """A TCP proxy on loopback that ends connections after a chosen number of the server's bytes."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Iterable

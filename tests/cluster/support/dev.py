@@ -1,7 +1,5 @@
 """`zlayerd dev`, and commands that have to find it by themselves."""
 
-from __future__ import annotations
-
 import contextlib
 import subprocess
 from collections.abc import Iterator

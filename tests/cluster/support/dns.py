@@ -1,7 +1,5 @@
 """Servers with DNS ports, and a query that needs no other program."""
 
-from __future__ import annotations
-
 import socket
 import struct
 from collections.abc import Sequence

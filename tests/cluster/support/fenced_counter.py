@@ -3,8 +3,6 @@
 Each check uses only what the programs saw. A planted bug is a program that does it the wrong way.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools
@@ -23,7 +21,7 @@ from tests.cluster.support.counter_holder import FIRST, LAST, count_of
 from tests.cluster.support.linearizability import Call
 from tests.harness import eventually
 from tests.patience import PATIENCE
-from zlayer_native.client.coordination.lifetime import NodeLifetime
+from zlayer_native.library.values.lifetime import NodeLifetime
 
 HOLDERS = 2
 #: Longest pause of a holder, in seconds, if no other holder writes meanwhile.
@@ -193,9 +191,9 @@ class _PlantedCore:
     async def snapshot_values(self, prefix: str, *, stale: bool):
         _, revision = await self._core.snapshot_values(prefix, stale=stale)
         values = []
-        while page := await self._core.read_values(
-            prefix, values[-1].key if values else "", stale=stale
-        ):
+        query = {"prefix": prefix, "after": "", "stale": stale}
+        while page := await self._core._request({"list_values": query}):
+            query["after"] = page[-1].key
             values += page
             await asyncio.sleep(_READ_INTERVAL)
         return values, revision

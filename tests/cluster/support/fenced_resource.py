@@ -1,7 +1,5 @@
 """A resource that many replicas act on, and that refuses all but the highest fence it has seen."""
 
-from __future__ import annotations
-
 import contextlib
 import socket
 import sys

@@ -4,8 +4,6 @@ Run as `python -m tests.cluster.support.flood HOST:PORT[=COUNT]...`. It ends wit
 COUNT replaces the number of sockets of the largest source.
 """
 
-from __future__ import annotations
-
 import contextlib
 import resource
 import select

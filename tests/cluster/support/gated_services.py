@@ -1,7 +1,5 @@
 """Services whose replicas start and stop only when a test lets them."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from tests.harness import Cluster, eventually

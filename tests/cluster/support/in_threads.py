@@ -1,7 +1,5 @@
 """A `blocking.Client` behind the interface of `zl.Client`, so that a test can run with either."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Callable

@@ -1,7 +1,5 @@
 """What writers know of their own writes, and what the servers have to show for it."""
 
-from __future__ import annotations
-
 import threading
 import time
 from collections import Counter

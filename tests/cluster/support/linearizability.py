@@ -4,8 +4,6 @@ The search is that of Wing and Gong, with Lowe's memory of where it has been. Ev
 written is another one; so a read tells which write it saw.
 """
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence

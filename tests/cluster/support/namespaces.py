@@ -5,8 +5,6 @@ one: what it sends then gets lost on the bridge without a word, in that directio
 connections that are open. That needs nothing but `ip`, and touches nothing outside the namespaces.
 """
 
-from __future__ import annotations
-
 import contextlib
 import ctypes
 import itertools

@@ -1,9 +1,8 @@
 """A temporary cluster, with short forms of what an operator does to it."""
 
-from __future__ import annotations
-
 import json
 import subprocess
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
@@ -21,10 +20,10 @@ class Operator(TemporaryCluster):
         settings = {"cluster.heartbeat_grace": 60}
         super().__init__(servers=servers, workers=workers, settings=settings, timeout=LONG_PATIENCE)
 
-    def deploy(self, name: str, **keys: Any) -> ServiceView:
+    def deploy(self, name: str, accept_volumes: Sequence[str] = (), **keys: Any) -> ServiceView:
         """Applies a service that sleeps, unless the keys say otherwise."""
         usual = {"name": name, "exec": ["sleep", "600"], "update": {"healthy_for": "0s"}}
-        return self.apply(usual | keys)
+        return self.apply(usual | keys, accept_volumes=accept_volumes)
 
     def shown(self, *args: str) -> Any:
         return json.loads(self.zlayerd(*args, "-o", "json"))

@@ -9,8 +9,6 @@ begins with a copy of all mounts that it sees; a copy of this one would keep the
 its errors, beyond the unmount.
 """
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import os

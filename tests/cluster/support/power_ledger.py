@@ -1,7 +1,5 @@
 """What a log must say after a power cut, by what its writer had begun and had acknowledged."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path

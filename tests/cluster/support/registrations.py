@@ -1,7 +1,5 @@
 """Machines that ask to be let in, over and over, at any server, whatever happens to those."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections import Counter, defaultdict
@@ -15,12 +13,12 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from tests.cluster.support.servers import OneServer
 from zlayer_native._proto.zlayer.cluster.v1 import enrollment_pb2 as pb
 from zlayer_native._proto.zlayer.cluster.v1 import enrollment_pb2_grpc as rpc
-from zlayer_native.node.enroll.client import Stub
-from zlayer_native.node.enroll.dial import Trust, open_channel
-from zlayer_native.node.enroll.rpc_errors import error_from_rpc
-from zlayer_native.node.identity import profiles
-from zlayer_native.node.identity.csr import new_csr
-from zlayer_native.node.identity.token import decode
+from zlayer_native.enrollment.client import Stub
+from zlayer_native.enrollment.dial import Trust, open_channel
+from zlayer_native.enrollment.rpc_errors import error_from_rpc
+from zlayer_native.identity import profiles
+from zlayer_native.identity.csr import new_csr
+from zlayer_native.identity.token import decode
 
 #: What a machine is told that comes after the last use.
 USED_UP = "token_used_up"

@@ -1,7 +1,5 @@
 """A service with a route, whose program answers only to the route's host, as Django does."""
 
-from __future__ import annotations
-
 import sys
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Faults of servers in a seeded order, the leader's above all."""
 
-from __future__ import annotations
-
 import random
 import time
 from collections import Counter

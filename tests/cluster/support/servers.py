@@ -1,7 +1,5 @@
 """Several real servers that agree, and workers of them: killed, paused and started again by id."""
 
-from __future__ import annotations
-
 import contextlib
 import copy
 import json
@@ -44,6 +42,11 @@ class OneServer(Server):
 
     def transport(self) -> httpx.HTTPTransport | None:
         return None if self._network is None else self._network.transport(self.node_id)
+
+    def send(self, method: str, path: str, **options: Any) -> bytes:
+        network = self._network
+        with contextlib.nullcontext() if network is None else network.inside(self.node_id):
+            return super().send(method, path, **options)
 
     def program(self, program: Sequence[str] = ZLAYERD) -> list[str]:
         return (

@@ -1,7 +1,5 @@
 """Managers that run the service of a unit: systemd itself, and a stand-in with its rules."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import select
@@ -21,7 +19,6 @@ from tests.folders import matching
 from tests.harness import eventually
 from tests.patience import PATIENCE
 from tests.systemd_units import service_settings
-from zlayer_native._bridge import syscalls
 
 
 class Manager(Protocol):
@@ -75,7 +72,7 @@ class StandIn:
         if group.exists() and (group / "cgroup.procs").read_text():
             return
         group.mkdir(exist_ok=True)
-        syscalls.setxattr(self._guard_group, "user.delegate", b"1")
+        os.setxattr(self._guard_group, "user.delegate", b"1")
         command = [*_ENTER, str(group), *shlex.split(self._guard["ExecStart"])]
         subprocess.run(command, check=True, timeout=PATIENCE)
 

@@ -1,7 +1,5 @@
 """Real nodes of mode `static`, which probe each other and have no vote."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -3,8 +3,6 @@
 Each keeps in `seen` what it takes for the truth, for as long as it runs.
 """
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import contextlib

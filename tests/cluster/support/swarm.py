@@ -1,7 +1,5 @@
 """The load swarm against several servers, in a process of its own, until it is told to end."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Wall clocks of single processes that a test moves; their monotonic clocks stay real."""
 
-from __future__ import annotations
-
 import struct
 import subprocess
 from collections.abc import Sequence
@@ -13,6 +11,7 @@ _SOURCE = r"""
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <fcntl.h>
+#include <semaphore.h>
 #include <stdint.h>
 #include <stdlib.h>
 #include <sys/mman.h>
@@ -52,6 +51,13 @@ time_t time(time_t *out) {
     clock_gettime(CLOCK_REALTIME, &now);
     if (out) *out = now.tv_sec;
     return now.tv_sec;
+}
+
+/* Some builds of Python wait with this. The kernel compares the deadline with the real clock. */
+int sem_timedwait(sem_t *restrict semaphore, const struct timespec *restrict deadline) {
+    struct timespec real_deadline = *deadline;
+    if (skew) real_deadline.tv_sec -= *skew;
+    return sem_clockwait(semaphore, CLOCK_REALTIME, &real_deadline);
 }
 """
 

@@ -1,7 +1,5 @@
 """Services with routes on one worker, and all the ways in which a server tells where they are."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from tests.cluster.support.dns import DnsServers

@@ -1,7 +1,5 @@
 """Writers and a reader over HTTP, against any of the servers, whatever happens to them."""
 
-from __future__ import annotations
-
 import random
 import threading
 from collections.abc import Callable
@@ -108,7 +106,7 @@ class WriteLoad:
             sent = now()
             try:
                 response = clients.any().request(method, path, json=body)
-            except (httpx.ConnectError, httpx.ConnectTimeout):
+            except httpx.ConnectError, httpx.ConnectTimeout:
                 if self._stop.is_set():
                     return None
                 continue  # It was not sent: the next server gets it.

@@ -1,7 +1,5 @@
 """What a release with applications stores: releases, shared volumes, and the files of tasks."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

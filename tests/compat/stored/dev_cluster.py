@@ -3,8 +3,6 @@
 The folder records the cluster's ports, so its site must run in `network.own_network`.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import signal

@@ -1,7 +1,5 @@
 """What a guard stores: the logs of its replicas, and the state that it leaves to its successor."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import shutil

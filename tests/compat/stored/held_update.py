@@ -1,7 +1,5 @@
 """A stop-first update that a release has held halfway: the first of three slots is updated."""
 
-from __future__ import annotations
-
 from tests.compat.stored.site import Site
 from tests.harness import eventually
 from tests.patience import LONG_PATIENCE

@@ -3,8 +3,6 @@
 The worker changes links and firewall rules, so its site must run in `own_network`.
 """
 
-from __future__ import annotations
-
 import contextlib
 import subprocess
 from collections.abc import Iterator

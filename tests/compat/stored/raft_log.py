@@ -1,7 +1,5 @@
 """What a program stores in a `RaftLog`: one log that it closed, and one that it died with."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import zlayer_native as zl

@@ -1,7 +1,5 @@
 """What a release is given to store: configuration files, service files and programs."""
 
-from __future__ import annotations
-
 from tests.compat.stored.site import address
 
 #: Of the servers that are started. The others get flags.

@@ -5,8 +5,6 @@ tests do not depend on the date. Its addresses are in the stored data, so they a
 are on a loopback address of its own, which one run at a time may use.
 """
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import json
@@ -32,7 +30,14 @@ READ_S = WRITTEN_S + 1_800
 
 HOST = "127.36.69.1"
 #: Each server's HTTP port; those for workers and for Raft follow it. Below `tests.ports`.
-PORTS = {"first": 9610, "joined": 9620, "single": 9630, "static": 9640, "restored": 9650}
+PORTS = {
+    "first": 9610,
+    "joined": 9620,
+    "single": 9630,
+    "static": 9640,
+    "restored": 9650,
+    "embedded": 9660,
+}
 
 #: Lists of the HTTP API, the key of their items, and the fields that don't change by themselves.
 _LISTS = {

@@ -1,7 +1,5 @@
 """What a release with `srun` stores: a script that waits to run on two nodes of a partition."""
 
-from __future__ import annotations
-
 from tests.compat.stored.applications import CHECKPOINTED
 from tests.compat.stored.site import Site
 from tests.harness import eventually

@@ -1,7 +1,5 @@
 """What a team stores with a release that has projects: volumes, outputs, routes and an image."""
 
-from __future__ import annotations
-
 import json
 import os
 import platform

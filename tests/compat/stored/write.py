@@ -1,7 +1,5 @@
 """Has a release store data of every format that it has, and packs it with what it means."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil
@@ -17,6 +15,7 @@ from tests.compat.stored import (
     guard,
     held_update,
     network,
+    objects,
     raft_log,
     samples,
     slurm,
@@ -33,6 +32,8 @@ WRITTEN = "written.json"
 BEFORE_0_4 = {"2d6d296", "274068e", "a44bb0f0", "6179a854", "d1e3f06e"}
 #: The releases that have no scheduled backups or `dev --data-dir`, and no recorded held update.
 BEFORE_0_5 = {*BEFORE_0_4, "6e8c8afa"}
+#: The releases that have no replicated objects.
+BEFORE_0_6 = {*BEFORE_0_5, "f03197cd"}
 
 #: What is kept of a guard's folder: the replicas' folders and volumes, kept files, and images.
 _USERS_DATA = {"work", "volumes-made", "kept", "leftovers", "images"}
@@ -57,6 +58,8 @@ def write(build: Build, scratch: Path, archive: Path) -> None:
             raft_log.write(running)
         if dev_cluster.is_offered(running):
             written["dev_ports"] = dev_cluster.write(running)
+        if objects.is_offered(running):
+            written["objects"] = objects.write(running)
     if is_later:
         guard.write(build.guard(), root / "guard", scratch)
     if "next_run_ms" in written:

@@ -1,7 +1,5 @@
 """Debian's Slurm, in namespaces that have only loopback."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import subprocess

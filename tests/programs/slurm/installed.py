@@ -1,7 +1,5 @@
 """A shell that has the commands of `zlayerd slurm install`, and a cluster for it."""
 
-from __future__ import annotations
-
 import contextlib
 import shlex
 import subprocess
@@ -11,7 +9,7 @@ from pathlib import Path
 
 from tests.harness import ZLAYERD
 from tests.patience import LONG_PATIENCE
-from zlayer_native.node.enroll.profile import usable_cores
+from zlayer_native.enrollment.profile import usable_cores
 from zlayer_native.pytest_plugin import TemporaryCluster
 
 #: Of each worker.

@@ -1,7 +1,5 @@
 """The scripts of `scripts/`, each with the commands that submit it in its lines `# $ …`."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """Submits scripts with `sbatch`."""
 
-from __future__ import annotations
-
 from tests.cluster.projects.team import Person
 
 

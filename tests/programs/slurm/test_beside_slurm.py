@@ -1,7 +1,5 @@
 """The same scripts give the same files, variables and exit codes here and under Debian's Slurm."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path

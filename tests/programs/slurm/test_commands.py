@@ -1,7 +1,5 @@
 """The installed commands on a real cluster, without Slurm."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

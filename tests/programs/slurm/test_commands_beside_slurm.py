@@ -1,7 +1,5 @@
 """The commands of `commands.sh` have the same output and exit codes here and under Slurm."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 from collections.abc import Mapping, Sequence

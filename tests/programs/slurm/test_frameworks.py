@@ -1,7 +1,5 @@
 """PyTorch, Lightning and MPI in scripts for Slurm, on machines that are network namespaces."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

@@ -1,7 +1,5 @@
 """Options of `sbatch` that choose nodes, tasks and folders, on two workers."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import pwd

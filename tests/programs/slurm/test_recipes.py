@@ -1,7 +1,5 @@
 """The tools of docs/guides/slurm-tools.md with their own Slurm back ends, and JupyterLab."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

@@ -1,7 +1,5 @@
 """`salloc` on a real cluster."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """`zlayerd sbatch` on a real cluster, without Slurm."""
 
-from __future__ import annotations
-
 import codecs
 import json
 import os

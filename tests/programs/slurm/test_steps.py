@@ -1,7 +1,5 @@
 """Scripts on two nodes through the faults of a real cluster, and `srun` outside a job."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

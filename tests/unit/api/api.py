@@ -1,7 +1,5 @@
 """The API over a fake core, called in process."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import tempfile
@@ -17,7 +15,7 @@ from tests.unit.api.fake_core import FakeCore
 from zlayer_native.api import ApiOptions, ApiTokens, Scope, create_app, new_secret
 from zlayer_native.api.protocol import TokenClaims
 from zlayer_native.api.security.auth import ApiToken
-from zlayer_native.node.identity.authority import Authority
+from zlayer_native.identity.authority import Authority
 
 BASE = "http://127.0.0.1:3669"
 NODES, EVENTS, TOKENS = (f"/api/v1/cluster/{name}" for name in ("nodes", "events", "tokens"))
@@ -114,11 +112,9 @@ def problem(response: httpx.Response, status: int) -> str:
     assert response.status_code == status, response.text
     assert response.headers["content-type"] == "application/problem+json"
     document = response.json()
-    keys = {"type", "title", "status", "detail", "code", "hint", "error"}
+    keys = {"type", "title", "status", "detail", "code", "hint"}
     assert document.keys() - {"field"} == keys
     assert "field" not in document or document["detail"].startswith(f"{document['field']}: ")
-    old = {"code": document["code"], "message": document["detail"], "hint": document["hint"]}
-    assert document["error"] == old
     assert (document["type"], document["status"]) == ("about:blank", status)
     assert document["title"]
     assert document["detail"]

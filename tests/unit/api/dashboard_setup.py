@@ -1,7 +1,5 @@
 """Fills a cluster for the tests of the dashboard's routes."""
 
-from __future__ import annotations
-
 from tests.unit.api.over_core import Running
 
 BASE = "/api/v1/dashboard"

@@ -3,8 +3,6 @@
 An answer may have no field that the document lacks, so that it can't lag behind.
 """
 
-from __future__ import annotations
-
 import functools
 import json
 import re

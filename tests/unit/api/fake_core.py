@@ -1,7 +1,5 @@
 """A core whose answers a test sets: what the API reads, and a list of what it proposes."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from pathlib import Path
@@ -89,6 +87,8 @@ class FakeCore(FakeReads):
             self.codes[request["keep_code"]["hash"]] = request["keep_code"]["session"]
         if "take_code" in request:
             return self.codes.pop(request["take_code"]["hash"], None)
+        if "check_drain" in request:
+            return {}
         if "preview_drain" in request:
             return {"items": [], "omitted": 0}
         if "renew_locks" in request:

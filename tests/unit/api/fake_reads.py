@@ -1,7 +1,5 @@
 """The part of a fake core that the tests of the API and of the command line share."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import time
@@ -73,7 +71,7 @@ class FakeReads(FakeValues):
         return b'{"items": [], "total": 0}'
 
     def expect_stream(self, node_id: int, number: int) -> int:
-        raise Refused("its worker is older than 0.2.0: upgrade it", code="older_worker")
+        raise Refused("its worker does not support streams", code="older_worker")
 
     async def read_barrier(self) -> None:
         await self.admin_request({"barrier": {}})

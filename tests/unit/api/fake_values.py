@@ -1,7 +1,5 @@
 """Keys, values and locks of a core whose answers a test sets."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import json

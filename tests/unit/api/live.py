@@ -1,7 +1,5 @@
 """The API on a real socket: uvicorn on a free loopback port, in the test's own loop."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

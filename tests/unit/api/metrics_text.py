@@ -1,7 +1,5 @@
 """Checks the text that `/metrics` returns."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 

@@ -1,7 +1,5 @@
 """The API over the built core, on a real socket."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """The API's routes, with the scope that each requires."""
 
-from __future__ import annotations
-
 from tests.unit.api.api import EVENTS, JTI, NODES, RAFT, TOKENS
 from zlayer_native.api import Scope
 

@@ -1,7 +1,5 @@
 """The actor name that events record for their caller."""
 
-from __future__ import annotations
-
 import pytest
 from starlette.requests import Request
 

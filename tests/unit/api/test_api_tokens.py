@@ -1,7 +1,5 @@
 """API tokens of the cluster: made, found by their secret, rotated, revoked; and their grants."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import AsyncIterator
 from dataclasses import replace
@@ -186,7 +184,8 @@ async def test_the_grant_for_services_shows_them_without_variables_and_arguments
     path = "/api/v1/services"
     declared = {"exec": ["web", "--key=s3cret"], "env": {"KEY": "s3cret"}}
     assert (await api.call("PUT", f"{path}/web", json=declared)).is_success
-    assert "s3cret" in (await api.call("GET", f"{path}/web", Scope.READ)).text
+    assert "s3cret" in (await api.call("GET", f"{path}/web", Scope.OPERATE)).text
+    assert "s3cret" not in (await api.call("GET", f"{path}/web", Scope.READ)).text
     token = ApiToken.of_secret(api.secrets[Scope.NONE], name="s", scope=Scope.NONE)
     api.clock.tokens = ApiTokens([replace(token, grants=("services:read",))])
     assert [one["name"] for one in (await api.get(path, Scope.NONE))["items"]] == ["web"]

@@ -1,7 +1,5 @@
 """Authentication and authorization: every route, every scope, and every kind of rejection."""
 
-from __future__ import annotations
-
 import hashlib
 from pathlib import Path
 from unittest.mock import AsyncMock
@@ -59,7 +57,14 @@ TEAM_ROUTES = [
     ("GET", "/api/v1/discovery/traefik", Scope.MONITOR),
     ("GET", "/api/v1/discovery/servers", Scope.MONITOR),
 ]
-PREFIX_ROUTES = [("GET", "/api/v1/value-snapshot"), ("DELETE", "/api/v1/values")]
+PREFIX_ROUTES = [
+    ("GET", "/api/v1/value-snapshot"),
+    ("GET", "/api/v1/value-count"),
+    ("POST", "/api/v1/value-lookup"),
+    ("POST", "/api/v1/value-increment/{key:path}"),
+    ("POST", "/api/v1/value-expire/{key:path}"),
+    ("DELETE", "/api/v1/values"),
+]
 BODIES = {
     f"{NODES}/1000/drain": {"draining": True},
     "/api/v1/cluster/drain-preview": {"nodes": [1000]},

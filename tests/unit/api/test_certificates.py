@@ -1,7 +1,5 @@
 """The list of certificates: the CA's and the servers', then members', the nearest end first."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 
 import pytest

@@ -1,7 +1,5 @@
 """The dashboard's routes and its stream, over the built core."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable
 from pathlib import Path

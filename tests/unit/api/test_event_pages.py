@@ -1,7 +1,5 @@
 """`/api/v1/cluster/events` as pages."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.unit.api.api import EVENTS, Api, problem

@@ -1,7 +1,5 @@
 """`/api/v1/cluster/events` as a stream, over real sockets."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

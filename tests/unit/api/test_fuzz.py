@@ -1,7 +1,5 @@
 """No request, however odd, is answered with a 5xx or a traceback, and a refusal changes nothing."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import MutableMapping
@@ -15,7 +13,7 @@ from tests.captured_logs import capture_logs
 from tests.patience import PATIENCE
 from tests.unit.api.api import EVENTS, JTI, NODES, TOKENS, Api, running_api
 from zlayer_native.api import Scope
-from zlayer_native.node.identity.authority import Authority
+from zlayer_native.identity.authority import Authority
 
 METHODS = st.sampled_from(
     ["GET", "HEAD", "POST", "PUT", "DELETE", "OPTIONS", "PATCH", "\x00", "get"]

@@ -1,7 +1,5 @@
 """`PUT /api/v1/log-level`: who may change the level, and to what."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.unit.api.api import problem, running_api

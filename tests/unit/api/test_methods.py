@@ -1,7 +1,5 @@
 """HEAD, OPTIONS, unsupported methods and unknown paths."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.unit.api.api import EVENTS, JTI, NODES, TOKENS, Api, problem

@@ -1,7 +1,5 @@
 """The middleware: Host and Origin checks, body limits, response headers and the audit log."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable, Mapping, MutableMapping, Sequence
 from typing import Any

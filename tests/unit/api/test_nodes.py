@@ -1,7 +1,5 @@
 """`/api/v1/cluster/nodes`: the requests passed to the core, and input validation."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 
@@ -35,10 +33,6 @@ async def test_a_follower_asks_the_leader_for_what_it_does_not_observe(api: Api)
     unknown = {**whole, **dict.fromkeys(seen)}
     api.core.node_views, api.core.observed = {1000: unknown}, {1000: seen}
     api.core.status_view["leader"] = 2
-    # Leaders that are older don't know the question.
-    assert (await api.get(NODES))["items"] == [unknown]
-    assert api.core.asked == []
-    api.core.status_view["feature_level"]["level"] = 3
     assert (await api.get(NODES))["items"] == [whole]
     assert await api.get(f"{NODES}/1000") == whole
     assert api.core.asked == [{"observed": {"ids": [1000]}}] * 2
@@ -179,6 +173,7 @@ async def test_draining_is_switched(api: Api, draining: bool) -> None:
     response = await api.call("PUT", f"{NODES}/1000/drain", Scope.OPERATE, json=body)
     assert (response.status_code, response.json()) == (200, {"id": 1000, "draining": draining})
     command = {"type": "set_draining", "node_id": 1000, "draining": draining}
+    command |= {"keep_serving": True} if draining else {}
     assert api.core.proposed == [{"type": "by", "actor": "operate", "command": command}]
 
 

@@ -1,7 +1,5 @@
 """`/api/v1/openapi.json` has what the routes take and answer; `documented` compares the answers."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """`/health`, `/readyz`, `/api/v1/status` and `/metrics`."""
 
-from __future__ import annotations
-
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
@@ -87,8 +85,6 @@ async def test_metrics_are_prometheus_text(api: Api) -> None:
         ("zlayer_expiry_held", ()): 0,
         ("zlayer_tick_lag_seconds_max", ()): 1.5,
         ("zlayer_expiry_shift_seconds_total", ()): 0.25,
-        ("zlayer_tick_lag_ms_max", ()): 1500,
-        ("zlayer_expiry_shift_ms_total", ()): 250,
         ("zlayer_workers", ("Ready",)): 4,
         ("zlayer_workers", ("Suspect",)): 1,
         ("zlayer_workers", ("Unreachable",)): 0,
@@ -179,7 +175,6 @@ async def test_a_follower_does_not_make_up_what_the_leader_knows(api: Api) -> No
     text = (await api.call("GET", "/metrics")).text
     assert "zlayer_log_bytes 7.0" in text
     assert "zlayer_ttl_seconds" not in text
-    assert "zlayer_ttl_ms" not in text
     assert "zlayer_beats_per_second " not in text
 
 

@@ -1,7 +1,5 @@
 """What all reads have in common: links to the next page, `ETag`, and the list of routes."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 

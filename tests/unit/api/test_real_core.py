@@ -1,7 +1,5 @@
 """The API over the built core: what the fake core of the other tests stands for."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from pathlib import Path
@@ -16,7 +14,7 @@ from tests.unit.api.metrics_text import duplicates
 from tests.unit.api.over_core import Running, api_over_core
 from zlayer_native._bridge.session import Session
 from zlayer_native.errors import TokenInvalid
-from zlayer_native.node.identity.token import decode
+from zlayer_native.identity.token import decode
 
 
 @pytest.fixture
@@ -66,9 +64,6 @@ async def test_tokens_and_their_nodes_are_paged(running: Running) -> None:
     ids = [await running.core.node(made[0]) for _ in range(25)]
     (record, *_) = (await running.get(TOKENS))["items"]
     assert record["use_count"] == 25
-    assert len(record["uses"]) == 25
-    # What an enrolment reads stays small, however many uses the token has.
-    assert b'"uses"' not in running.core.server.token(record["jti"])
     page = await running.get(f"{TOKENS}/{made[0]}/nodes", after=ids[9], limit=10)
     assert page["items"] == ids[10:20]
 

@@ -1,7 +1,5 @@
 """Requests that schemathesis makes up from the OpenAPI document, to the API over the built core."""
 
-from __future__ import annotations
-
 import asyncio
 import copy
 import json

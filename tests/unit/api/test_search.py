@@ -1,7 +1,5 @@
 """Search and sorting of the lists of nodes, services and jobs, over the built core."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """`/api/v1/raft`, and how fresh a read is."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """`/api/v1/services`: the requests passed to the core, and input validation."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

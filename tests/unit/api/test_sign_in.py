@@ -1,7 +1,5 @@
 """Browser sessions have at most the rights of their token, and other sites can't use them."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import AsyncIterator
 from typing import Any
@@ -11,10 +9,10 @@ import pytest
 
 from tests.unit.api.api import NODES, Api, problem, running_api
 from zlayer_native.api import ApiTokens, Scope
-from zlayer_native.api.operations.secret_key import SecretKey
 from zlayer_native.api.security.auth import ApiToken, new_secret
 from zlayer_native.api.security.sessions import CODE_SECS, Sessions
 from zlayer_native.api.server_origins import ServerOrigins
+from zlayer_native.identity.secret_key import SecretKey
 
 SIGN_IN, CODES, WHOAMI = "/api/v1/sign-in", "/api/v1/sign-in/codes", "/api/v1/whoami"
 CORDON, OTHER_SERVER = f"{NODES}/1000/cordon", "https://two.example:3669"

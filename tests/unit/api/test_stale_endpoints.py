@@ -1,7 +1,5 @@
 """A watch of services that could not catch up with the leader says so, in every form."""
 
-from __future__ import annotations
-
 import contextlib
 from typing import Any, cast
 
@@ -9,7 +7,7 @@ from tests.unit.api.api import Api
 from tests.unit.model.services.fake_services import replica_view
 from zlayer_native._bridge.server import Server
 from zlayer_native.api.operations.feeds import services_of_core
-from zlayer_native.client.library.endpoints import follow_endpoints, read_endpoints
+from zlayer_native.library.discovery.endpoints import follow_endpoints, read_endpoints
 
 _SUMMARY = {"service": {"version": 1, "wanted": 1, "ready": 1, "phase": "done"}}
 _REPLICA = {

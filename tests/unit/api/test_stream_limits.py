@@ -1,7 +1,5 @@
 """The streams of one token, of one project, and of all who are not administrators."""
 
-from __future__ import annotations
-
 import contextlib
 
 from zlayer_native.api.messages.problem import Problem

@@ -1,7 +1,5 @@
 """The file of API tokens: read again when it changes; damaged, it admits nobody."""
 
-from __future__ import annotations
-
 import json
 import os
 from pathlib import Path

@@ -1,7 +1,5 @@
 """`/api/v1/cluster/tokens`: bootstrap tokens are made, shown without secrets, revoked."""
 
-from __future__ import annotations
-
 import re
 import time
 from typing import Any
@@ -12,7 +10,7 @@ from tests.unit.api.api import JTI, TOKENS, Api, problem, running_api
 from tests.unit.core_views import token_view
 from zlayer_native.api.routes.tokens import TTL_DEFAULT, TTL_MAX, TTL_MIN, USES_MAX
 from zlayer_native.errors import InvalidRequest, LimitReached, TokenNotFound
-from zlayer_native.node.identity import claims
+from zlayer_native.identity import claims
 
 
 def test_api_limits_match_those_of_the_token_format() -> None:

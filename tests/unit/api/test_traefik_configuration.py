@@ -1,7 +1,5 @@
 """No replica gets a request that has not passed the middlewares of its own version."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from typing import Any
 

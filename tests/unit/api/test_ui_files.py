@@ -1,7 +1,5 @@
 """The dashboard's files below `/ui/`."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Whether an imported archive's data may be named after a node."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

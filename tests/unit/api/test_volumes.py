@@ -1,7 +1,5 @@
 """`/api/v1/volumes` while the leader does not say what the disks have."""
 
-from __future__ import annotations
-
 from unittest.mock import AsyncMock
 
 import pytest
@@ -17,10 +15,6 @@ async def test_an_error_of_the_leader_is_not_shown_as_an_empty_list(
     monkeypatch.setattr(api.core, "volumes", lambda: b'{"items": []}', raising=False)
     monkeypatch.setattr(api.core, "read_barrier", AsyncMock())
     monkeypatch.setattr(api.core, "admin_request", AsyncMock(side_effect=error))
-    api.core.status_view["feature_level"]["level"] = 6
     answer = await api.call("GET", "/api/v1/volumes")
     assert answer.is_error
     assert str(error) in answer.text
-
-    api.core.status_view["feature_level"]["level"] = 5  # The leader may not know the request.
-    assert await api.get("/api/v1/volumes") == {"items": [], "found": []}

@@ -1,7 +1,5 @@
 """Charts of the documentation: scales, labels, and what is drawn."""
 
-from __future__ import annotations
-
 import xml.etree.ElementTree as ET
 
 import pytest

@@ -1,7 +1,5 @@
 """The releases of etcd that comparisons find."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from benches.peers.etcd_releases import locked, releases

@@ -1,7 +1,5 @@
 """What the documentation says of result files: bars, ratios within a round, slopes."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

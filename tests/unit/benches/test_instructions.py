@@ -1,7 +1,5 @@
 """The comparison of instruction counts: its verdict, and that its loads still run."""
 
-from __future__ import annotations
-
 import pytest
 
 from benches import instruction_loads, instructions

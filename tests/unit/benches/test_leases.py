@@ -1,7 +1,5 @@
 """Figures read from the reports of criterion and pytest-benchmark."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

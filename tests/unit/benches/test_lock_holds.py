@@ -1,7 +1,5 @@
 """The checks of the lock contention benchmark detect each kind of fault."""
 
-from __future__ import annotations
-
 from benches.peers.lock_holds import Hold, Killed, figures
 
 MS = 1_000_000

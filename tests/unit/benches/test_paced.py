@@ -1,7 +1,5 @@
 """The cost of a paced fleet: which samples and counters are probes, and what they add."""
 
-from __future__ import annotations
-
 import os
 import time
 from typing import Any

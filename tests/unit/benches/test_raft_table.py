@@ -1,7 +1,5 @@
 """Medians, ratios and tables of the comparison with other stores."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

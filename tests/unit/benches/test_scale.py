@@ -1,7 +1,5 @@
 """How `make bench-scale` judges the figures of a run."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from benches.scale.rows import rate, replica_bytes, rows, watcher_rows

@@ -1,7 +1,5 @@
 """Benchmark runs that alternate between stores, including runs that fail."""
 
-from __future__ import annotations
-
 from benches.peers.turns import ATTEMPTS, in_turns, ratios, shown, spread
 from zlayer_native.errors import LoadError
 

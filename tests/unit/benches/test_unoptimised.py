@@ -1,7 +1,5 @@
 """Figures of a development build do not become result files."""
 
-from __future__ import annotations
-
 import importlib
 import re
 import sys

@@ -1,7 +1,5 @@
 """Every command of the CLI, and the examples in its help."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from typer.core import TyperCommand

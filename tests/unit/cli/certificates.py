@@ -1,7 +1,5 @@
 """Self-signed certificates for https on 127.0.0.1."""
 
-from __future__ import annotations
-
 import datetime
 import ipaddress
 from pathlib import Path

@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from pathlib import Path
@@ -8,7 +6,7 @@ import pytest
 
 from tests.unit.cli.fake_cluster import FakeCluster
 from tests.unit.cli.running import Zlayerd
-from zlayer_native.node.identity.authority import Authority
+from zlayer_native.identity.authority import Authority
 
 
 @pytest.fixture(autouse=True)
@@ -19,7 +17,7 @@ def _clean(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
             monkeypatch.delenv(name)
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path / "config"))
     empty = tmp_path / "no-server-here"
-    monkeypatch.setattr("zlayer_native.system.files.data_dir.default_data_dir", lambda: empty)
+    monkeypatch.setattr("zlayer_native.client.http.target.default_data_dir", lambda: empty)
 
 
 @pytest.fixture(scope="session")

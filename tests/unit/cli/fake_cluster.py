@@ -1,7 +1,5 @@
 """A fake cluster behind the real HTTP API, on a real port, in a thread."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import socket

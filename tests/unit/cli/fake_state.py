@@ -1,7 +1,5 @@
 """What a fake cluster knows: nodes, tokens and events as the core shows them."""
 
-from __future__ import annotations
-
 import queue
 from collections.abc import Sequence
 from typing import Any
@@ -40,8 +38,7 @@ class FakeState:
         self.feature_level: dict[str, Any] = {"level": 1, "held": False, "servers": []}
         self.clock: dict[str, Any] = {"time_ms": 0, "agreed": True, "servers": []}
         self.is_ready = True
-        #: The verdict; by default the leader is too old to give one, as its feature level says.
-        self.health = health_view("unknown", "too old", by_leader=False, is_leader_older=True)
+        self.health = health_view()
         self.servers: dict[str, Any] = {
             "items": [server_view(1, None)],
             "leader": 1,
@@ -98,7 +95,8 @@ class FakeState:
                 del self.nodes[command["node_id"]]
             case "set_draining":
                 node = self._node(command["node_id"])
-                how = {"reason": command.get("reason", ""), "force": command.get("force", False)}
+                how = {key: command.get(key, False) for key in ("force", "keep_serving")}
+                how["reason"] = command.get("reason", "")
                 drain = {"by": "admin", "since_ms": node["since_ms"], **how}
                 node.update(
                     draining=command["draining"], drain=drain if command["draining"] else None
@@ -125,6 +123,8 @@ class FakeState:
         """Records a request. Returns its response, or None to leave that to `FakeReads`."""
         if "health" in request:
             return self.health
+        if "check_drain" in request:
+            return {}
         if "preview_drain" in request:
             return {"items": self.stranded, "omitted": 0}
         if "volumes" in request:

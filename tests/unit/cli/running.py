@@ -1,7 +1,5 @@
 """Runs `zlayerd` verbs in this process, and checks what holds for every run of every verb."""
 
-from __future__ import annotations
-
 import io
 import re
 import subprocess

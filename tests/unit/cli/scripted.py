@@ -1,7 +1,5 @@
 """A server that says exactly what a test wrote, one answer for each connection."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import socket

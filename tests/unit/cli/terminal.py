@@ -1,7 +1,5 @@
 """Runs a program on a pseudo-terminal, as a person sees it."""
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import os

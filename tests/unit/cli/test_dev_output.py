@@ -1,7 +1,5 @@
 """The lines that `zlayerd dev` prints when its output is not a terminal."""
 
-from __future__ import annotations
-
 from zlayer_native.cli.verbs.daemons import dev
 
 STATUS = {

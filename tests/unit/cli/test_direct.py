@@ -1,7 +1,5 @@
 """The fast argument parser agrees with typer, and a command imports few modules."""
 
-from __future__ import annotations
-
 import random
 import shlex
 import subprocess

@@ -1,7 +1,5 @@
 """Every command has valid examples and the same `--output` option."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from pathlib import Path

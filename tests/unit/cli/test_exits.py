@@ -1,7 +1,5 @@
 """The exit codes and their meanings are the same wherever they are told."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from tests.unit.cli.running import Zlayerd

@@ -1,7 +1,5 @@
 """Servers that are not there, not ours, slow, broken or hostile: a clear line and a stable code."""
 
-from __future__ import annotations
-
 import os
 import socket
 import subprocess

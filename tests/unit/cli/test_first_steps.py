@@ -1,7 +1,5 @@
 """What a new user types: `new`, `explain`, habits from other tools, and commands beside `dev`."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

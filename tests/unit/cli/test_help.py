@@ -1,7 +1,5 @@
 """`--help` of every verb is quick: it loads neither grpc, nor the core, nor what only runs need."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """The entry of `zlayerd`."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

@@ -1,7 +1,5 @@
 """The programs of `zlayerd slurm install`."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """`zlayerd` where it was installed with `--no-deps` and `requirements/worker.txt`."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 from pathlib import Path
@@ -12,7 +10,7 @@ from tests.installations import LEFT_OUT, path_without
 from tests.unit.cli.running import ZLAYERD
 from zlayer_native.system.processes import exits
 
-OF_SERVERS = LEFT_OUT - {"httpx", "rich", "typer"}
+OF_SERVERS = LEFT_OUT - {"rich", "typer"}
 
 
 def zlayerd(folder: Path, missing: frozenset[str], *args: str) -> tuple[int, str, str]:

@@ -1,7 +1,5 @@
 """What shells complete from a server: names and ids, at once or not at all."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from typing import Any

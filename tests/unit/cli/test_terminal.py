@@ -1,7 +1,5 @@
 """What a person on a terminal gets: tables, colours, questions; and what NO_COLOR takes away."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Options that are given twice, and secrets and tokens with a byte order mark."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import httpx
@@ -10,9 +8,9 @@ import pytest
 from tests.unit.cli.fake_cluster import FakeCluster
 from tests.unit.cli.running import Zlayerd
 from zlayer_native.cli.token_lookup import read_line
+from zlayer_native.enrollment.token_source import TokenSource
 from zlayer_native.node.daemon.settings import resolve_config
 from zlayer_native.node.daemon.worker_options import parse_options
-from zlayer_native.node.worker.token_source import TokenSource
 
 BOM = "\ufeff"
 

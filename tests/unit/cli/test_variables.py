@@ -1,7 +1,5 @@
 """Each option has a variable, which is no key of the configuration."""
 
-from __future__ import annotations
-
 import pytest
 from typer.core import TyperOption
 

@@ -1,7 +1,5 @@
 """Every verb that talks to a cluster has its method of `connect()`, or a reason why it has none."""
 
-from __future__ import annotations
-
 import functools
 import inspect
 import re
@@ -11,9 +9,9 @@ from typing import Any
 
 import zlayer_native as zl
 from zlayer_native.blocking.generated.administration import Administration
-from zlayer_native.blocking.loop import EventLoopThread
 from zlayer_native.cli import command_tree
 from zlayer_native.cli.verb_table import VERBS
+from zlayer_native.library.blocking.loop import EventLoopThread
 
 #: The attribute that has the commands of a verb.
 GROUPS = {

@@ -1,7 +1,5 @@
 """`--watch`: what is printed again, and where."""
 
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """`apply --build`, with a script in the place of Docker."""
 
-from __future__ import annotations
-
 import json
 import sys
 from pathlib import Path
@@ -15,8 +13,18 @@ from zlayer_native.client.apply.parts import Part, read_application_parts
 from zlayer_native.model.applications.sources import Sources
 
 DIGEST = f"sha256:{'ab' * 32}"
+IMAGE_ID = f"sha256:{'cd' * 32}"
 _DOCKER = f"""#!{sys.executable} -S
 import json, os, sys
+if "--help" in sys.argv:
+    print(os.environ.get("OPTIONS", "--load"), *range(50), sep="\\n")
+    sys.exit()
+if sys.argv[2].startswith(("--iidfile=", "--digestfile=")):
+    file = open(sys.argv.pop(2).partition("=")[2], "w")
+    print("{IMAGE_ID}" if sys.argv[1] == "build" else "{DIGEST}", file=file, flush=True)
+if "RepoDigests" in str(sys.argv):
+    print(os.environ.get("PUSHED", "[r.example/app@{DIGEST}]"))
+    sys.exit()
 print(json.dumps(sys.argv[1:]), file=open(sys.argv[0] + ".calls", "a"))
 if os.environ.get("FAILS_AT") in sys.argv:
     sys.exit("".join(f"line {{number}}\\n" for number in range(100)) + "denied")
@@ -70,14 +78,37 @@ def test_one_build_serves_all_its_users_and_its_values_stay_single_arguments(mac
             *("build", f"--tag={image}", "--build-arg=PATH"),
             "--build-arg=TEXT=a b; $(c) 'd'\n--push",
             *(f"--file={machine.folder}/Dockerfile", "--target=-x y", "--platform=linux/arm64"),
-            str(machine.folder),
+            *("--load", str(machine.folder)),
         ],
-        ["image", "inspect", "--format=arch={{.Architecture}}", image],
+        ["image", "inspect", "--format=arch={{.Architecture}}", IMAGE_ID],
+        ["tag", IMAGE_ID, image],
         ["push", image],
     ]
     for part in parts:
         assert part.workload.image_digests == {"aarch64": f"{part.workload.image}@{DIGEST}"}
     assert "#1 DONE" in machine.shown
+
+
+def test_the_legacy_builder_gets_no_load(machine: Machine, monkeypatch: pytest.MonkeyPatch):
+    monkeypatch.setenv("OPTIONS", "--tag")
+    machine.build(built("web"))
+    assert "--load" not in machine.calls[0]
+
+
+def test_the_image_of_an_overlapping_build_is_not_deployed(
+    machine: Machine, monkeypatch: pytest.MonkeyPatch
+):
+    monkeypatch.setenv("PUSHED", "[]")
+    with pytest.raises(ZLayerError, match="another build took the name"):
+        machine.build(built("web"))
+
+
+def test_podman_pushes_by_id(machine: Machine):
+    podman = (machine.folder / "docker").rename(machine.folder / "podman")
+    (web,) = machine.build(built("web"))
+    pushed = json.loads(podman.with_suffix(".calls").read_text().splitlines()[-1])
+    assert pushed == ["push", IMAGE_ID, "docker://r.example/app:latest"]
+    assert web.workload.image_digests == {"aarch64": f"r.example/app@{DIGEST}"}
 
 
 @pytest.mark.parametrize(("fails_at", "pushes"), [("--target=second", 0), ("push", 1)])
@@ -97,6 +128,7 @@ def test_a_failure_has_the_last_output(
         (built("api", "r.example/api", context="gone"), "there is no folder"),
         (built("api", "r.example/api", dockerfile="gone"), "there is no file"),
         (built("api", "r.example/api", args_from_env=["NOT_SET"]), "NOT_SET is not set"),
+        (built("api") | {"env": {"API_TOKEN": "a1"}}, "looks like a password"),
         (built("api", target="other"), "web pushes a different build"),
         (built("api", f"r.example/api@{DIGEST}"), "can't be pushed to a digest"),
     ],

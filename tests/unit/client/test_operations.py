@@ -1,7 +1,5 @@
 """The generated methods of `Api`: the requests that they make, and what they return."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 from typing import Any

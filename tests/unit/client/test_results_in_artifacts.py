@@ -1,7 +1,5 @@
 """The warning about results that the next upload would contain."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Values for people: lengths of time, sizes, and what a terminal must never see."""
 
-from __future__ import annotations
-
 import unicodedata
 
 import pytest

@@ -1,7 +1,5 @@
 """A worker to run checks on, and the programs that it finds."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Assignments as a test sets them, and the reports that came of them."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import Any

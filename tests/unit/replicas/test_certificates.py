@@ -1,7 +1,5 @@
 """The check that a certificate fits its key."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

@@ -1,20 +1,23 @@
 """Each defect of a machine is named, with a command that mends it."""
 
-from __future__ import annotations
-
 import asyncio
+import contextlib
 import os
 import subprocess
 import sys
 import time
 from dataclasses import replace
+from functools import partial
+from pathlib import Path
 from typing import Any
 
 import pytest
 
+from tests.harness import eventually
+from tests.patience import PATIENCE
 from tests.unit.replicas.check_subjects import RESTART, WORKER, programs
 from zlayer_native.replicas.checks import containers, installation, node, resources
-from zlayer_native.replicas.containers import support
+from zlayer_native.replicas.containers import oci, support
 from zlayer_native.system.machine import gpus
 
 
@@ -116,6 +119,32 @@ def test_a_test_container_that_took_too_long_is_tried_again(tmp_path, monkeypatc
     assert asyncio.run(support.find_support(tmp_path)) is None
     asyncio.run(support.keep_testing(tmp_path, announced.append))
     assert (limits, announced) == ([None, 60, 120], ["images"])
+
+
+@pytest.mark.parametrize("is_starting", [False, True])
+async def test_a_cancelled_test_container_leaves_no_process_and_no_folder(
+    tmp_path, monkeypatch, is_starting
+):
+    @contextlib.contextmanager
+    def launcher_with_a_busy_child(container, *_):
+        folder = container["folder"]
+        child = f"while :; do mkdir -p {folder}/$((i += 1)); touch {tmp_path}/started; done"
+        with Path(os.devnull).open() as inherited:
+            yield ["/bin/sh", "-c", f"/bin/sh -c '{child}' & wait"], inherited.fileno()
+
+    monkeypatch.setattr(oci, "launcher", launcher_with_a_busy_child)
+    test = asyncio.create_task(support.try_container(tmp_path, with_overlay=False))
+    wait = partial(eventually, (tmp_path / "started").exists, within=PATIENCE, what="the child")
+    if is_starting:
+        await asyncio.sleep(0)
+        wait()  # This blocks the event loop before it has connected the launcher's pipes.
+    else:
+        await asyncio.to_thread(wait)
+    test.cancel()
+    with pytest.raises(asyncio.CancelledError):
+        await test
+    await asyncio.sleep(0.1)  # A child that survived would make the folder again.
+    assert [path.name for path in tmp_path.iterdir()] == ["started"]
 
 
 def test_every_link_on_the_way_to_the_interpreter_is_checked(tmp_path):

@@ -1,7 +1,5 @@
 """Cleanup order on a nearly full disk: caches, older kept files, then files of failed tasks."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

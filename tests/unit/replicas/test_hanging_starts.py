@@ -1,7 +1,5 @@
 """The real guard, with programs and folders on a mount that stops answering."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os
@@ -21,7 +19,6 @@ from zlayer_native.replicas.guard import GuardClient, GuardRefused
 from zlayer_native.replicas.guard_program import find_guard
 from zlayer_native.replicas.status import status_of
 from zlayer_native.replicas.streams.commands import _ask_guard
-from zlayer_native.system.time_limits import time_limit
 
 State = dict[str, Any]
 NO_ANSWER = "no answer from the file system of"
@@ -53,7 +50,7 @@ async def start(guard: GuardClient, name: str, *argv: object, **more: object) ->
 
 
 async def until(guard: GuardClient, name: str, is_wanted: Callable[[State], object]) -> State:
-    async with time_limit(PATIENCE):
+    async with asyncio.timeout(PATIENCE):
         while True:
             (state,) = (found for found in await guard.list() if found["replica"] == name)
             if is_wanted(state):
@@ -135,7 +132,7 @@ async def test_starts_end_at_their_deadline_and_a_job_leaves_only_so_many(
     assert says("an earlier start still hangs")(refused)
     assert "pid" in await start(guard, "lab..other.0.1", "true")
     mount.resume()
-    async with time_limit(PATIENCE):
+    async with asyncio.timeout(PATIENCE):
         while has_ended(refused):
             await asyncio.sleep(0.1)
             refused = await start(guard, "lab..job.8.1", "true", fence=refused["fence"] + 1)
@@ -164,7 +161,7 @@ async def test_a_program_that_no_kill_ends_is_listed_by_later_guards_and_does_no
     async with guard_that_dies(tmp_path, cgroup) as second:
         await start(second, "web", "sleep", 1000)
         await until(second, "web", lambda state: state["health"] == "healthy")
-    async with guard_that_dies(tmp_path, cgroup) as third, time_limit(PATIENCE):
+    async with guard_that_dies(tmp_path, cgroup) as third, asyncio.timeout(PATIENCE):
         await third.upgrade(find_guard())
         await until(third, "db.0.1", says(f"waiting for its killed processes to end: {pid}"))
         with pytest.raises(GuardRefused, match="have not ended yet"):

@@ -1,7 +1,5 @@
 """What a new named volume gets from its image, and what an existing one keeps."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import shutil

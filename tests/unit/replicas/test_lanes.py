@@ -1,7 +1,5 @@
 """Tasks of jobs, from assignments through the runner and a real guard to reports and logs."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal
@@ -21,7 +19,6 @@ from zlayer_native.replicas.guard import GuardClient, end_guard
 from zlayer_native.replicas.guard_program import find_guard
 from zlayer_native.replicas.guarded.guard_driver import GuardDriver
 from zlayer_native.replicas.isolation.bulkhead import end_threads
-from zlayer_native.replicas.lanes import Lanes
 from zlayer_native.replicas.runner import ServiceRunner
 
 FENCE = 7
@@ -62,7 +59,9 @@ class Worker(Session):
         return plan | ({"start": [], "stop": running} if self.is_stopping else {})
 
     def submit(self, command: str | list[str], tasks: int, **keys: Any) -> None:
-        words = ["/bin/sh", "-c", command] if isinstance(command, str) else command
+        words = command
+        if isinstance(command, str):  # `ran` and `go` are in the folder that the tasks share.
+            words = ["/bin/sh", "-c", f"cd $REPLICA_DIR; {command}"]
         declared: Any = job_to_spec(Job(name="batch", exec=words, count=500, **keys))
         assigned = replica(FENCE, service="batch", exec=words)
         # The core fills in the keys that only a service's file has.
@@ -214,13 +213,19 @@ async def test_a_stop_interrupts_the_running_task_and_starts_no_other(worker: Wo
     assert worker.ran() == [0, 1, 2]
 
 
-async def test_tasks_go_on_without_the_daemon_and_across_an_upgrade(worker: Worker) -> None:
-    worker.submit(HELD, 5)
+@pytest.mark.parametrize("upgrades", [False, True])
+async def test_tasks_go_on_without_the_daemon_and_across_an_upgrade(
+    worker: Worker, upgrades: bool
+) -> None:
+    # After an upgrade, only the daemon can tell whether a folder of its own making is clean.
+    worker.work.mkdir(parents=True)
+    worker.submit(HELD, 5, workdir=str(worker.work) if upgrades else None)
     await worker.until_running(2)
     await worker.end()
-    guard = await GuardClient.connect(worker.folder)
-    await guard.upgrade(find_guard())
-    await guard.close()
+    if upgrades:
+        guard = await GuardClient.connect(worker.folder)
+        await guard.upgrade(find_guard())
+        await guard.close()
     (worker.work / "go").touch()
     await worker.until_running(4)
     worker.begin()
@@ -260,18 +265,6 @@ async def test_a_task_that_exited_while_the_guard_was_paused_has_not_timed_out(
     finally:
         guard.resume()
     assert await worker.ended(0) == ["succeeded"]
-
-
-@pytest.mark.parametrize(("reason", "last"), [("stopped", "interrupted"), ("code", "succeeded")])
-def test_a_stopped_task_of_an_earlier_guard_is_interrupted(reason: str, last: str) -> None:
-    outcome = {"seq": 4, "first": 10, "count": 3, "end": "succeeded", "busy_ms": 9}
-    state = {"outcomes": [outcome], "exit": {"reason": reason, "exit_code": 0}}
-    ends = {
-        (one["seq"] + at, one["first"] + at): one["end"]
-        for one in Lanes().outcomes({FENCE: state})
-        for at in range(one["count"])
-    }
-    assert ends == {(4, 10): "succeeded", (5, 11): "succeeded", (6, 12): last}
 
 
 async def test_a_member_of_a_gang_does_not_start_again_alone(worker: Worker) -> None:

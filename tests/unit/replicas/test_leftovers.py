@@ -1,10 +1,6 @@
 """A lane's log and folder go when no run lists the lane; a service's data never does."""
 
-from __future__ import annotations
-
 import asyncio
-import struct
-import time
 from collections.abc import AsyncIterator, Callable
 from pathlib import Path
 from typing import Any
@@ -14,7 +10,6 @@ import pytest
 from tests.patience import PATIENCE
 from tests.unit.replicas.fake_session import Session, replica
 from zlayer_native.model.output.missing_logs import DELETED
-from zlayer_native.replicas.compat import find_leftovers
 from zlayer_native.replicas.guard import end_guard
 from zlayer_native.replicas.guarded import leftovers
 from zlayer_native.replicas.guarded.guard_driver import GuardDriver
@@ -62,6 +57,7 @@ class Worker(Session):
         return plan | {"lanes": [{"fence": one["fence"], "lane": one["lane"]} for one in lanes]}
 
     async def start(self, fence: int, script: str, *, is_lane: bool, **keys: Any) -> None:
+        script = f"cd $REPLICA_DIR; {script}"
         new = replica(
             fence, service="x", exec=["sh", "-c", script], restart={"on": "never"}, **keys
         )
@@ -175,31 +171,3 @@ async def test_a_deleted_log_is_distinguished_from_an_unknown_one(worker: Worker
         }
         await worker.runner.send_logs(asked)
     assert [answer["error"] == DELETED for answer, _ in worker.logs] == [True, False]
-
-
-def test_of_an_earlier_release_only_what_is_certainly_a_jobs_is_taken(tmp_path: Path) -> None:
-    def log(name: str, line: bytes, seconds_ago: float = 60) -> None:
-        head = struct.pack("<IIQ", len(line), 3, int((time.time() - seconds_ago) * 1000))
-        (folder := tmp_path / "logs" / name / "1").mkdir(parents=True)
-        (folder / "0.log").write_bytes(b"zlog\0\0\0\1" + head + line)
-
-    slots = [
-        "job.0",
-        "web.0",
-        "both.0",
-        "older.0",
-        "nolog.0",
-        "run-0123456789.0",
-        "run-0123456789.1",
-    ]
-    for slot in slots:
-        (tmp_path / "work" / slot).mkdir(parents=True)
-        (tmp_path / "work" / slot / "file").touch()
-    for name in ("job.0.1", "both.0.2"):
-        log(name, b"ready for tasks\n")
-    log("older.0.3", b"ready for tasks\n", seconds_ago=-60)
-    for name in ("web.0.4", "both.0.5", "run-0123456789.1.6"):
-        log(name, b"started as process 7\n")
-    lanes, folders = find_leftovers(tmp_path)
-    assert sorted(lanes) == ["both.0.2", "job.0.1", "older.0.3"]
-    assert sorted(folders) == ["job.0", "run-0123456789.0"]

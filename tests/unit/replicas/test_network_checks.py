@@ -1,7 +1,5 @@
 """What a machine lacks for private networks is a warning, with the command that mends it."""
 
-from __future__ import annotations
-
 import shutil
 import socket
 from dataclasses import replace

@@ -1,6 +1,7 @@
 """The runner and the real guard on a machine that changes, or lacks something."""
 
 import asyncio
+import re
 import resource
 import shutil
 import socket
@@ -147,7 +148,8 @@ async def test_a_probe_before_the_port_is_open_names_its_address_and_port(runs, 
     silent["ports"] = [port]
     session.assign(silent)
     runs(session)
-    await session.until(lambda states: states and details(session)[0])
+    # On a busy machine, the detail first names the step of the start that is slow.
+    await session.until(lambda states: states and not re.match(r"$|still ", details(session)[0]))
     assert details(session)[0] == f"waiting for the program to listen on 127.0.0.1:{port}"
 
 
@@ -168,13 +170,27 @@ async def test_a_routed_port_on_loopback_fails_only_a_new_version_on_a_node_with
     web["spec"]["reachable_route"] = is_new
     session.assign(web)
     runs(session)
-    await session.until(lambda states: states and "waiting for" in details(session)[0])
+    await session.until(lambda states: states and "to listen" in details(session)[0])
     with socket.create_server(("127.0.0.1", web["ports"][0])):
         await session.until(lambda states: states == {1: state})
         assert details(session)[0].partition(",")[0] == start
 
 
-async def test_a_hard_limit_that_is_not_enforced_is_reported(runs, folder):
+@pytest.mark.parametrize(
+    "resources", [{"memory": "32MiB", "limit": "hard"}, {"cpu": 1, "limit": "hard"}, {"pids": 9}]
+)
+async def test_a_replica_does_not_start_without_its_limits(runs, folder, resources):
+    await (await GuardClient.open(folder, cgroup="none")).close()
+    session, limited = Session(), replica(1, "exec sleep 1000", resources=resources)
+    limited["spec"]["strict"] = True
+    session.assign(limited)
+    runs(session)
+    report = await session.until(lambda states: states == {1: "ended"})
+    assert report["replicas"][0]["cause"] == "unsupported"
+    assert "is not enforced on this node" in details(session)[0]
+
+
+async def test_a_version_from_before_the_upgrade_runs_without_its_hard_limit(runs, folder):
     await (await GuardClient.open(folder, cgroup="none")).close()
     session = Session()
     session.assign(replica(1, "exec sleep 1000", resources={"memory": "32MiB", "limit": "hard"}))

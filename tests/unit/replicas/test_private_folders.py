@@ -1,7 +1,5 @@
 """The folders for the private files of replicas."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import shutil

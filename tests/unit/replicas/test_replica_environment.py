@@ -11,8 +11,8 @@ import pytest
 from tests.unit.replicas.fake_session import replica
 from tests.vanishing_files import vanishing
 from zlayer_native.errors import ConfigError, ZLayerError
-from zlayer_native.model.services import Service, normalized
-from zlayer_native.model.workload.variables import variable_warnings
+from zlayer_native.model.services import Service, normalized, to_spec
+from zlayer_native.model.services.refusals import refusals
 from zlayer_native.replicas.account import Ids, account_of
 from zlayer_native.replicas.cause import Unsupported
 from zlayer_native.replicas.guarded.guard_spec import guard_spec
@@ -32,7 +32,7 @@ def test_the_guard_gets_plain_fields_unchanged_and_no_key_is_dropped_in_silence(
         guard_spec(wanted, tmp_path, 1000)
 
 
-def test_variables_are_put_into_env(tmp_path, monkeypatch):
+def test_variables_are_put_into_the_env_of_a_version_from_before_the_upgrade(tmp_path, monkeypatch):
     monkeypatch.setenv("PATH", "/bin")
     monkeypatch.setenv("ZLAYER_TOKEN", "secret")
     declared = {
@@ -43,6 +43,7 @@ def test_variables_are_put_into_env(tmp_path, monkeypatch):
         "ZLAYER_TOKEN": "${ZLAYER_TOKEN}",
     }
     wanted = replica(7, exec=["a", "${ZLAYER_FENCE}"], ports={"http": "auto"}, env=declared)
+    del wanted["spec"]["strict"]
     spec = guard_spec(wanted, tmp_path, 1000)
     assert spec["argv"] == ["a", "7"]
     assert {name: spec["env"][name] for name in declared} == {
@@ -54,19 +55,81 @@ def test_variables_are_put_into_env(tmp_path, monkeypatch):
     }
 
 
+def strict_spec(tmp_path, **keys):
+    wanted = replica(7, **{"exec": ["a"], **keys})
+    wanted["spec"]["strict"] = True
+    return guard_spec(wanted, tmp_path, 1000)
+
+
 @pytest.mark.parametrize(
-    ("keys", "told"),
+    ("keys", "place"),
     [
-        ({"env": {"A": "${PORT_HTTP} $${PORT_HTTP} ${A} ${ZLAYER_SLOT}"}}, []),
-        ({"env": {"A": "${HOME}/x"}}, ["env.A: ${HOME}"]),
-        ({"exec": ["a", "${HOME}", "${PORT_HTPP}"]}, ["exec: ${PORT_HTPP}"]),
-        ({"exec": ["a", "$PORT_HTTP"]}, ["exec: $PORT_HTTP"]),
-        ({"exec": ["sh", "-c", "x=1; a ${x} $PORT_HTTP"]}, []),
+        ({"env": {"PASSWORD": "${PASSWORD}"}}, "env.PASSWORD"),
+        ({"env": {"ZLAYER_TOKEN": "${ZLAYER_TOKEN}"}}, "env.ZLAYER_TOKEN"),
+        ({"env": {"ON_WORKER": "${ON_WORKER}"}, "sandbox": True}, "env.ON_WORKER"),
+        ({"env": {"URL": "db://${DB_HOST}"}}, "env.URL"),
+        ({"exec": ["a", "--zone=${TZ}"]}, "exec"),
+        ({"health": {"exec": ["a", "${TZ}"]}}, "health.exec"),
     ],
 )
-def test_unexpanded_variables_get_a_warning(keys, told):
+def test_an_unset_variable_fails_the_start(tmp_path, monkeypatch, keys, place):
+    monkeypatch.delenv("TZ", raising=False)
+    monkeypatch.setenv("ZLAYER_TOKEN", "secret")
+    monkeypatch.setenv("ON_WORKER", "secret")
+    with pytest.raises(Unsupported, match=rf"^{place}: \$\{{\w+\}} is not set on this node"):
+        strict_spec(tmp_path, **keys)
+
+
+def test_a_variable_may_be_optional_empty_or_escaped(tmp_path, monkeypatch):
+    monkeypatch.setenv("SET", "worker")
+    monkeypatch.setenv("EMPTY", "")
+    env = {"SET": "${SET:-}:a", "UNSET": "${UNSET:-}:a", "EMPTY": "${EMPTY}"}
+    env["TEXT"] = "$${A} $${B:-c} $${TEXT}"
+    script = "echo ${SET:-} ${OWN}"
+    spec = strict_spec(tmp_path, env=env, exec=["sh", "-c", script, "${NONE:-}${SET:-}", "$${A}"])
+    assert [spec["env"][name] for name in env] == ["worker:a", ":a", "", "${A} ${B:-c} ${TEXT}"]
+    assert spec["argv"][2:] == [script, "worker:a", "${A}"]
+
+
+@pytest.mark.parametrize(
+    ("text", "is_strict"), [("${A}", False), ("$${A}", False), ("${A:-}", True), ("$${B}", True)]
+)
+def test_only_syntax_that_older_workers_lack_requires_newer_ones(text, is_strict):
+    assert (
+        to_spec(Service(name="web", exec=["a"], env={"A": text})).get("strict", False) == is_strict
+    )
+
+
+@pytest.mark.parametrize(
+    ("keys", "refused"),
+    [
+        ({"env": {"A": "${PORT_HTTP} $${PORT_HTTP} ${A} ${A:-} ${B:-} $${B} $${B:-c}"}}, []),
+        ({"env": {"A": "${HOME}/x"}}, ["env.A: ${HOME}"]),
+        ({"env": {"A": "a", "B": "${A:-}"}}, ["env.B: ${A:-}"]),
+        ({"env": {"A": "${B:-hunter2}"}}, ["env.A: ${B:-…}"]),
+        ({"env": {"A": "${DB_HOSTNAME}"}, "needs": ["db"]}, ["env.A: ${DB_HOSTNAME}"]),
+        ({"exec": ["a", "${HOME}", "${PORT_HTPP}"]}, ["exec: ${PORT_HTPP}"]),
+        ({"exec": ["a", "${ZLAYER_SLOT:?}"]}, ["exec: ${ZLAYER_SLOT:?…}"]),
+        ({"exec": ["a", "$PORT_HTTP"]}, ["exec: $PORT_HTTP"]),
+        ({"exec": ["gunicorn", "-c", "conf.py", "${APP}"]}, ["exec: ${APP}"]),
+        ({"exec": ["sh", "-c", "x=1; a ${x} ${y:-1} $PORT_HTTP"]}, []),
+        ({"exec": ["sh", "-c", "a ${PORT_HTPP}"]}, ["exec: ${PORT_HTPP}"]),
+        ({"exec": ["sh", "-c", 'eval "$0"', "a $PORT_HTTP ${x:-1}"]}, []),
+        ({"exec": ["sh", "-c", 'a "$0"', "$PORT_HTTP"]}, ["exec: $PORT_HTTP"]),
+        ({"exec": ["sh", "start.sh", "--port $PORT_HTTP"]}, ["exec: $PORT_HTTP"]),
+        ({"exec": ["ssh", "db", "ls ${PGDATA:-/srv} ${OLDPWD}"]}, []),
+        ({"exec": ["ssh", "-R", "80:localhost:$PORT_HTTP", "db"]}, ["exec: $PORT_HTTP"]),
+        ({"exec": ["npx", "concurrently", "vite --port $PORT_HTTP"]}, []),
+        ({"exec": ["wrapper", "migrate && serve $PORT_HTTP"]}, []),
+        ({"exec": ["a", "text/html; charset=${CHARSET}"]}, ["exec: ${CHARSET}"]),
+        ({"exec": ["java", "${JAVA_HOME}"], "image": "java:25"}, []),
+        ({"build": ["a", "${PORT_HTTP}"], "files": {"a": {"text": ""}}}, ["build: ${PORT_HTTP}"]),
+    ],
+)
+def test_a_reference_that_would_stay_as_written_is_refused(keys, refused):
     service = Service(**{"name": "web", "exec": ["a"], "ports": {"http": "auto"}, **keys})
-    assert [line.partition(" is passed")[0] for line in variable_warnings(service)] == told
+    assert [f"{key}: {reason.split()[0]}" for key, reason in refusals(service)] == refused
+    assert "hunter2" not in str(refusals(service))
 
 
 def test_a_replica_sees_only_its_own_gpus(tmp_path, monkeypatch):
@@ -189,14 +252,6 @@ def test_a_probe_needs_one_ip_address(address):
         Service(name="a", exec=["a"], ports={"a": "auto"}, health={"tcp": True, "address": address})
 
 
-@needs_root
-def test_the_nodes_account_is_for_services_that_name_none(tmp_path):
-    unnamed = guard_spec(replica(7, exec=["a"]), tmp_path, 1000, user="nobody")
-    assert unnamed["user"]["uid"] == pwd.getpwnam("nobody").pw_uid
-    named = guard_spec(replica(8, exec=["a"], user="root"), tmp_path, 1000, user="nobody")
-    assert named["user"]["uid"] == 0
-
-
 def test_errors_call_programs_by_their_names_without_variables(tmp_path):
     health = {"exec": ["check-${KEY}"]}
     wanted = replica(7, exec=["run --key=${KEY}"], env={"KEY": "s3cret"}, health=health)
@@ -204,4 +259,3 @@ def test_errors_call_programs_by_their_names_without_variables(tmp_path):
         "run --key=s3cret": "run (its arguments are left out)",
         "check-s3cret": "check-${KEY}",
     }
-    assert "written" not in guard_spec(wanted, tmp_path, 1000, version=1)

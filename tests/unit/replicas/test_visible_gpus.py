@@ -1,7 +1,5 @@
 """Which GPUs the tasks of a gang see on one node."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

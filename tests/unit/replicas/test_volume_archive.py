@@ -1,23 +1,22 @@
 """Archives of volumes: what they keep, what `tar` makes of them, and what is refused."""
 
-from __future__ import annotations
-
 import errno
 import gzip
 import io
+import mmap
 import os
 import socket
 import stat
 import struct
 import subprocess
 import tarfile
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from zlayer_native._bridge import syscalls
-from zlayer_native.errors import Refused
+from zlayer_native.errors import Refused, VolumeInUse
 from zlayer_native.replicas.storage.volume_archive import END, pack, unpack
 
 MIB = 1 << 20
@@ -86,9 +85,9 @@ def test_tar_reads_an_export_and_writes_what_can_be_imported(source: Path, tmp_p
 def attributes(folder: Path) -> dict[tuple[str, str], bytes]:
     paths = (one for one in (folder, *folder.rglob("*")) if not one.is_symlink())
     return {
-        (str(path.relative_to(folder)), name): syscalls.getxattr(path, name)
+        (str(path.relative_to(folder)), name): os.getxattr(path, name)
         for path in paths
-        for name in syscalls.listxattr(path)
+        for name in os.listxattr(path)
         if not name.startswith("security.")
     }
 
@@ -97,11 +96,11 @@ def test_extended_attributes_and_acls_are_kept(source: Path, tmp_path: Path) -> 
     # Version 2; then the owner, user 70, the group, the mask and all others.
     entries = [(1, 6, -1), (2, 4, 70), (4, 0, -1), (16, 4, -1), (32, 0, -1)]
     acl = struct.pack("<I", 2) + b"".join(struct.pack("<HHi", *one) for one in entries)
-    syscalls.setxattr(source, "system.posix_acl_default", acl)
-    syscalls.setxattr(source, "user.a=b%3D", b"")
-    syscalls.setxattr(source / "holes", "system.posix_acl_access", acl)
-    syscalls.setxattr(source / "holes", "user.sum", bytes(range(256)))
-    syscalls.setxattr(source / ("long" * 40), "user.type", "für\n".encode())
+    os.setxattr(source, "system.posix_acl_default", acl)
+    os.setxattr(source, "user.a=b%3D", b"")
+    os.setxattr(source / "holes", "system.posix_acl_access", acl)
+    os.setxattr(source / "holes", "user.sum", bytes(range(256)))
+    os.setxattr(source / ("long" * 40), "user.type", "für\n".encode())
     copy = unpacked(packed(source), tmp_path / "copy")
     assert len(attributes(source)) == 5
     assert (attributes(copy), described(copy)) == (attributes(source), described(source))
@@ -129,9 +128,9 @@ def test_acls_pass_to_and_from_tar_as_text(source: Path, tmp_path: Path) -> None
     acl = struct.pack("<I", 2) + b"".join(struct.pack("<HHi", *entry) for entry in entries)
     os.mkfifo(source / "queue")
     for name in ("rows", "queue"):
-        syscalls.setxattr(source / name, "system.posix_acl_access", acl)
+        os.setxattr(source / name, "system.posix_acl_access", acl)
     (source / "inbox").mkdir()
-    syscalls.setxattr(source / "inbox", "system.posix_acl_default", acl)
+    os.setxattr(source / "inbox", "system.posix_acl_default", acl)
     for options in (["--acls"], ["--xattrs"], ["--acls", "--xattrs"]):
         archive = subprocess.check_output(["tar", "-C", source, "-cS", *options, "."])
         copy = unpacked(archive, tmp_path / "".join(options))
@@ -184,16 +183,62 @@ def test_no_capability_is_imported_and_no_attribute_is_lost_in_silence(
         return member.tobuf(tarfile.PAX_FORMAT) + END
 
     for name in ("security.capability", "trusted.overlay.opaque"):
-        assert name not in syscalls.listxattr(
-            unpacked(archive_with(name), tmp_path / name) / "program"
-        )
+        assert name not in os.listxattr(unpacked(archive_with(name), tmp_path / name) / "program")
 
     def unsupported(*_: object) -> None:
         raise OSError(errno.ENOTSUP, "Operation not supported")
 
-    monkeypatch.setattr(syscalls, "setxattr", unsupported)
+    monkeypatch.setattr(os, "setxattr", unsupported)
     with pytest.raises(Refused, match=r"attribute 'user\.sum' of 'program' \(Operation not supp"):
         unpacked(archive_with("user.sum"), tmp_path / "copy")
+
+
+def write_through_a_mapping(folder: Path) -> Iterator[None]:
+    with (folder / "a").open("r+b") as file, mmap.mmap(file.fileno(), 0) as mapping:
+        mapping[0] = 1  # Only the first write to a page changes the file's times.
+        yield
+        mapping[0] = 2
+        yield
+
+
+def after_the_start(change: Callable[[Path], object]) -> Callable[[Path], Iterator[None]]:
+    def steps(folder: Path) -> Iterator[None]:
+        yield
+        change(folder)
+        yield
+
+    return steps
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        write_through_a_mapping,
+        after_the_start(lambda folder: os.truncate(folder / "a", 3 * MIB)),
+        after_the_start(lambda folder: (folder / "z").unlink()),
+        after_the_start(lambda folder: (folder / "z").rename(folder / "0")),
+        after_the_start(lambda folder: (folder / "new").touch()),
+    ],
+)
+def test_a_checked_archive_of_changing_files_fails_and_is_refused_by_tar(
+    tmp_path: Path, change: Callable[[Path], Iterator[None]]
+) -> None:
+    (folder := tmp_path / "live").mkdir()
+    for name in ("a", "z"):
+        (folder / name).write_bytes(b"x" * 2 * MIB)
+    os.utime(folder, (0, 0))
+    steps = change(folder)
+    next(steps)
+    assert b"".join(pack(folder, check=True)) == b"".join(pack(folder))
+    chunks = pack(folder, check=True)
+    written = [next(chunks), next(chunks)]
+    next(steps)
+    with pytest.raises(VolumeInUse, match="--live"):
+        written.extend(chunks)
+    listing = subprocess.run(
+        ["tar", "-t"], input=b"".join(written), capture_output=True, check=False
+    )
+    assert listing.returncode != 0
 
 
 def test_sockets_are_left_out_and_files_may_change(

@@ -1,14 +1,13 @@
 """The folders of named volumes."""
 
-from __future__ import annotations
-
 import errno
+import os
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from zlayer_native._bridge import syscalls
+from zlayer_native.replicas.account import Account, Ids, Root
 from zlayer_native.replicas.driver import CannotStart
 from zlayer_native.replicas.storage import volume_store, volumes
 from zlayer_native.replicas.storage.volume_store import Identity, StoredVolume
@@ -67,7 +66,7 @@ def test_an_empty_folder_in_the_place_of_the_volume_is_not_the_volume(
 ) -> None:
     (volume.path / "rows").unlink()
     assert not start(tmp_path, 7)
-    is_tagged = bool(syscalls.listxattr(volume.path))
+    is_tagged = bool(os.listxattr(volume.path))
     volume.path.rmdir()
     assert "has lost its folder" in start(tmp_path, 7)
     volume.path.mkdir()
@@ -112,16 +111,25 @@ def test_a_volume_of_an_earlier_release_gets_its_identity_where_it_is(tmp_path: 
 
 
 @pytest.mark.parametrize(
-    ("at", "is_covered"),
-    [("/var/db", True), ("/var", True), ("/var/db/x", True), ("/var/d", False)],
+    ("keys", "is_covered"),
+    [
+        ({"volumes": {"data": {"at": "/var/db"}}}, True),
+        ({"volumes": {"data": {"at": "/var"}}}, True),
+        ({"volumes": {"data": {"at": "/var/db/x"}}}, False),
+        ({"volumes": {"data": {"at": "/var/d"}}}, False),
+        ({"mounts": {"/var/db": {}}}, True),
+        ({"disposable": ["/"]}, True),
+        ({"disposable": [".", "var/db"]}, False),
+    ],
 )
-def test_a_volume_of_the_image_is_covered_by_one_at_above_or_below_it(
-    at: str, is_covered: bool
+def test_a_volume_of_the_image_gets_a_named_volume_unless_it_is_covered(
+    keys: dict[str, Any], is_covered: bool
 ) -> None:
-    replica: Any = {"spec": {"volumes": {"data": {"at": at}}}}
-    assert (
-        "VOLUME /var/db," in volumes.uncovered(replica, {"Volumes": {"/var/db/": {}}})
-    ) != is_covered
+    root = Root(Ids(0, 0, []), (), ["layer"], {"Volumes": {"/var/db/": {}, "/tmp": {}}})
+    replica: Any = {"spec": keys}
+    spec = volumes.with_image_volumes(replica, Account({}, None, root))["spec"]
+    added = {} if is_covered else {"image--var-db": {"at": "/var/db", "seed": True}}
+    assert spec.get("volumes", {}) == keys.get("volumes", {}) | added
 
 
 def test_an_import_leaves_no_earlier_one_staged_for_a_backup_to_bring_back(

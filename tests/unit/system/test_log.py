@@ -1,7 +1,5 @@
 """Library logging: readable in any program, structured in the daemon, repeats suppressed."""
 
-from __future__ import annotations
-
 import io
 import logging
 from datetime import timedelta

@@ -1,7 +1,5 @@
 """Background tasks: errors are logged at once, and supervised tasks are restarted."""
 
-from __future__ import annotations
-
 import ast
 import asyncio
 import contextlib

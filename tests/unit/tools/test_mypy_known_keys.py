@@ -1,7 +1,5 @@
 """The project's mypy configuration rejects a misspelt key in `.get()`."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """The release check runs only the parts whose inputs have changed since they passed."""
 
-from __future__ import annotations
-
 import os
 import re
 import signal

@@ -1,7 +1,5 @@
 """Every test is run by exactly one stage of a tier, or by one part of the release check."""
 
-from __future__ import annotations
-
 import itertools
 import json
 import os

@@ -1,7 +1,5 @@
 """The runner of the gate, with made-up stages."""
 
-from __future__ import annotations
-
 import re
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """`make stress`, with made-up tests."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

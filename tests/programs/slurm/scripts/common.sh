@@ -2,7 +2,7 @@
 variables() {
   local unset='CLUSTER_NAME|CONF|EXPORT_ENV|GET_USER_ENV|JOB_QOS|NODE_ALIASES|PRIO_PROCESS|TOPOLOGY_.*|WORKING_CLUSTER'
   unset+='|.*_PORT|.*_PACK_GROUP_0'
-  unset+='|TRES_PER_TASK' # Only newer versions of Slurm set it. unit/client/slurm/test_reading.py checks our values.
+  unset+='|TRES_PER_TASK' # Only newer versions of Slurm set it. unit/slurm/test_reading.py checks our values.
   [[ ${1-} == with-partition ]] || unset+='|JOB_PARTITION'
   env | grep -E '^(SLURM|ENVIRONMENT=|HOSTNAME=)' | grep -vE "^SLURM_($unset)=" | LC_ALL=C sort | sed -E "
     s/^(SLURM_JOB_?ID)=$SLURM_JOB_ID\$/\1=(the job)/

@@ -1,7 +1,5 @@
 """`zlayerd api-token`: a new secret is shown once, whatever the format, or is in a file."""
 
-from __future__ import annotations
-
 import json
 import shlex
 from pathlib import Path
@@ -9,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from tests.unit.cli.running import Zlayerd
-from zlayer_native.node.identity.authority import Authority
+from zlayer_native.identity.authority import Authority
 
 MADE = {"name": "ci", "secret": "zlat_new", "expires_ms": None}
 CREATE = ("api-token", "create", "ci", "--scope", "read")

@@ -1,7 +1,5 @@
 """`zlayerd bench placement`."""
 
-from __future__ import annotations
-
 import json
 
 import pytest
@@ -27,7 +25,7 @@ def test_a_small_fleet_is_measured(zlayerd: Zlayerd) -> None:
 
 def test_a_report_has_the_common_formats(zlayerd: Zlayerd) -> None:
     report = {"nodes": 40, "shapes": {"1x1": {"ms": 0.5}}}
-    zlayerd.monkeypatch.setattr("zlayer_native._bridge.load.run_load", lambda _: report)
+    zlayerd.monkeypatch.setattr("zlayer_native.cli.verbs.bench.run_load", lambda _: report)
     assert json.loads(zlayerd("bench", "placement", "-o", "json").out) == report
     assert zlayerd("bench", "placement", "-o", "name").out == "nodes\nshapes\n"
     zlayerd.monkeypatch.setenv("ZLAYER_OUTPUT", "yaml")
@@ -39,7 +37,7 @@ def test_a_report_has_the_common_formats(zlayerd: Zlayerd) -> None:
 @pytest.mark.parametrize("is_optimised", [False, True])
 def test_an_unoptimised_core_gets_a_warning(zlayerd: Zlayerd, is_optimised: bool) -> None:
     zlayerd.monkeypatch.setattr("zlayer_native._bridge.build.is_optimised", lambda: is_optimised)
-    zlayerd.monkeypatch.setattr("zlayer_native._bridge.load.run_load", lambda _: {"nodes": 40})
+    zlayerd.monkeypatch.setattr("zlayer_native.cli.verbs.bench.run_load", lambda _: {"nodes": 40})
     done = zlayerd("bench", "placement", "--json")
     assert json.loads(done.out) == {"nodes": 40}
     assert done.err.startswith("warning: the core is an unoptimised") is not is_optimised

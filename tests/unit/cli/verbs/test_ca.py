@@ -1,7 +1,5 @@
 """`zlayerd ca`: what it asks before it goes on, and how a wait for a rotation ends."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import pytest

@@ -1,7 +1,5 @@
 """`zlayerd cert ls` says when certificates end, who renews them, and which could not be seen."""
 
-from __future__ import annotations
-
 import time
 from typing import Any
 

@@ -1,7 +1,5 @@
 """`zlayerd clock`: each server's clock, which are wrong, and what to do about it."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The completion scripts; bash's is run in bash."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

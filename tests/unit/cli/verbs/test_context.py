@@ -1,7 +1,5 @@
 """Named clusters: which servers are asked with which secret, whatever else is set."""
 
-from __future__ import annotations
-
 import json
 import stat
 from pathlib import Path

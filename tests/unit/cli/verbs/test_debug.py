@@ -1,7 +1,5 @@
 """`zlayerd debug bundle` collects diagnostic data and leaves out secrets."""
 
-from __future__ import annotations
-
 import json
 import tarfile
 from pathlib import Path
@@ -83,6 +81,17 @@ def test_the_data_folder_is_listed_although_an_entry_vanishes(
         alone("debug", "bundle", file, "--addr", "http://127.0.0.1:1", "--config", config)
     _, *lines = unpacked(file)["machine/data-folder.txt"].splitlines()
     assert [line.split()[-1] for line in lines] == ["lasting", "lasting/inner"]
+
+
+def test_the_arguments_of_the_passphrase_command_are_left_out(
+    alone: Zlayerd, tmp_path: Path
+) -> None:
+    config, file = tmp_path / "own.toml", tmp_path / "bundle.tar.gz"
+    config.write_text('[ca]\npassphrase_command = "/bin/echo open-sesame"\n')
+    alone("debug", "bundle", file, "--addr", "http://127.0.0.1:1", "--config", config)
+    found = unpacked(file)
+    assert "/bin/echo" in found["machine/configuration.txt"]
+    assert "open-sesame" not in "".join(found.values())
 
 
 def test_a_bundle_never_overwrites_a_file(alone: Zlayerd, tmp_path: Path) -> None:

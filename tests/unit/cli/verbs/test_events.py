@@ -1,7 +1,5 @@
 """`zlayerd events` without `-f`: which part of the log is printed, and how."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

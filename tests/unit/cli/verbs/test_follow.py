@@ -1,7 +1,5 @@
 """`zlayerd events -f`: what happens while it runs, across broken connections and restarts."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

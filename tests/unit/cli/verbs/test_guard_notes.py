@@ -1,7 +1,5 @@
 """`service logs` and `job logs` say in words why a process ended; documents keep the record."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

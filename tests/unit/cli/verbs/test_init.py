@@ -1,13 +1,11 @@
 """`zlayerd init`: the keys of a cluster go to other machines as one file."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest
 
 from tests.unit.cli.running import Zlayerd
-from zlayer_native.node.identity.authority_files import read_authority_files
+from zlayer_native.identity.authority_files import read_authority_files
 
 
 def test_one_file_carries_the_keys(alone: Zlayerd, tmp_path: Path) -> None:

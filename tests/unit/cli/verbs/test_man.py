@@ -1,7 +1,5 @@
 """The manual pages: one for each verb, from the verb's own help."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

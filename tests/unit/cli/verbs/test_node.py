@@ -1,7 +1,5 @@
 """`zlayerd node`: what it prints in each form, and what it changes."""
 
-from __future__ import annotations
-
 import json
 import time
 from collections.abc import Callable
@@ -462,14 +460,16 @@ def test_a_drain_names_what_goes_down(zlayerd: Zlayerd, cluster: FakeCluster) ->
     zlayerd("node", "drain", 1000, "--force", "--keep-serving", code=2)
     assert not cluster.state.nodes[1000]["draining"]
     zlayerd("node", "drain", 1000, "--detach")
-    lines = zlayerd("node", "drain", 1000).err.splitlines()
+    assert "--allow-downtime" in zlayerd("node", "drain", 1000).err
+    assert cluster.state.nodes[1000]["drain"]["keep_serving"]
+    lines = zlayerd("node", "drain", 1000, "--allow-downtime").err.splitlines()
+    assert not cluster.state.nodes[1000]["drain"]["keep_serving"]
     assert [line for line in lines if not line.startswith("hint")] == [
         "warning: lab/db.0 on w00 will be down: full",
+        "the drain waits for web.0 on w00: full",
         "warning: lab/db.0 on w00 is down: full",
+        "the drain waits for web.0 on w00: full",
     ]
-    assert (
-        "the drain waits for web.0 on w00" in zlayerd("node", "drain", 1000, "--keep-serving").err
-    )
 
 
 def test_a_drain_has_a_reason(zlayerd: Zlayerd, cluster: FakeCluster) -> None:

@@ -1,7 +1,5 @@
 """`zlayerd raft`."""
 
-from __future__ import annotations
-
 import json
 import os
 import socket
@@ -17,7 +15,7 @@ from tests.unit.cli.fake_state import server_view
 from tests.unit.cli.running import Zlayerd
 from zlayer_native.cli.verbs.raft.recovery import _connect
 from zlayer_native.errors import MembershipChangeRefused, NoLeader, NoQuorum
-from zlayer_native.node.identity.authority import Authority
+from zlayer_native.identity.authority import Authority
 
 
 @pytest.fixture(autouse=True)
@@ -29,10 +27,12 @@ def work(monkeypatch: pytest.MonkeyPatch) -> dict[str, Any]:
 
 
 def test_peers_are_listed_with_who_leads(zlayerd: Zlayerd, cluster: FakeCluster) -> None:
+    refused = "server 3's data directory was lost or replaced"
+    verdict = {"health": "down", "reason": refused, "alarm": True}
     cluster.state.servers["items"] = [
         server_view(1, None),
         server_view(2, 90),
-        server_view(3, 4000, lag=12, refused="server 3's data directory was lost or replaced"),
+        server_view(3, 4000, lag=12, refused=refused, verdict=verdict),
         server_view(4, 20, voter=False),
     ]
     rows = zlayerd("raft", "peers").rows
@@ -56,7 +56,7 @@ def test_peers_are_listed_with_who_leads(zlayerd: Zlayerd, cluster: FakeCluster)
         "4s ago",
         "12",
         "-",
-        "unknown",
+        "down",
         "server 3's data directory was lost or replaced",
     ]
     assert json.loads(zlayerd("raft", "peers", "-o", "json").out) == cluster.state.servers

@@ -1,6 +1,4 @@
-"""`zlayerd run`: which file `--requirements` means, how long it is kept, and older servers."""
-
-from __future__ import annotations
+"""`zlayerd run`: which file `--requirements` means, and how long it is kept."""
 
 from pathlib import Path
 from typing import Any
@@ -15,8 +13,6 @@ from zlayer_native.cli.verbs.job.run_keys import (
     resolve_node_and_like,
     retention_keys,
 )
-from zlayer_native.cli.verbs.job.submitting import submit
-from zlayer_native.errors import ApiError
 
 
 @pytest.mark.parametrize(
@@ -76,20 +72,6 @@ def test_keep_for_is_also_the_longest_time_of_a_run_without_results(
 ) -> None:
     keys = retention_keys(given, is_detached=is_detached)
     assert (keys["keep_for"], keys["keep_results_for"]) == times
-
-
-@pytest.mark.parametrize("known", [{"wait_for_reader"}, set()])
-def test_keys_that_a_server_refuses_are_left_out_whatever_its_words(known: set[str]) -> None:
-    def put(_: str, job: dict[str, object]) -> dict[str, object]:
-        if job.keys() - known - {"exec"}:
-            raise ApiError("no", status=400, code="invalid_request")
-        return {"run": 4, "notes": [], "reasons": [], "partial": []}
-
-    api = Mock(jobs_apply=Mock(side_effect=put))
-    api.repeatable.return_value = api
-    job = {"exec": ["true"], "wait_for_reader": True, "keep_results_for": "7d"}
-    assert submit(api, "one", job, is_generated=True).run == 4
-    assert api.jobs_apply.call_args.args[1].keys() == {"exec", *known}
 
 
 def test_hints_touch_no_absolute_path_since_its_mount_may_hang(monkeypatch):

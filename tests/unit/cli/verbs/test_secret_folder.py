@@ -1,7 +1,5 @@
 """`secret put --from-folder` and `--from-env` read files as people save them."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 
@@ -74,6 +72,10 @@ def test_each_variable_of_an_env_file_is_a_secret(tmp_path: Path, encoding: str)
         ("A=1\nB='hunter2\n", r"\.env:2 is not NAME=VALUE"),
         ("A=hunter2\n_A=hunter2\n", "two variables would be the secret A"),
         ("A/B=hunter2\n", "A/B is not a valid name"),
+        ("A=1\nURL=db://${USER}:hunter2@db\n", r"\.env:2: URL has a reference"),
+        ('URL="db://$USER:hunter2@db"\n', "URL has a reference"),
+        ("a=1\nB=hunter2$a\n", "B has a reference"),
+        ("A=${B-hunter2}\n", "A has a reference"),
         ("# nothing\n", "has no secrets"),
     ],
 )
@@ -82,3 +84,10 @@ def test_a_bad_env_file_is_refused_without_its_values(tmp_path: Path, text: str,
     with pytest.raises(ConfigError, match=why) as raised:
         read_variables(tmp_path / ".env", "")
     assert "hunter2" not in str(raised.value)
+
+
+def test_references_to_earlier_lines_and_quoted_dollars_are_stored(tmp_path: Path) -> None:
+    (tmp_path / ".env").write_text("A='${USER}'\nB=${A}/${C:-d}\nKEY=x$y1\n")
+    values, (note,) = read_variables(tmp_path / ".env", "")
+    assert values == {"A": b"${USER}", "B": b"${USER}/d", "KEY": b"x$y1"}
+    assert "KEY has a $NAME without braces" in note

@@ -1,7 +1,5 @@
 """`zlayerd service`: what it prints in each form, what it changes, and how it waits."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any
@@ -15,8 +13,7 @@ from tests.unit.cli.scripted import SILENCE, problem, said, scripted
 from tests.unit.cli.terminal import terminal
 from tests.unit.model.services.fake_services import FakeServices
 from zlayer_native.cli.verbs.service import file as service_file
-from zlayer_native.client.http import backend
-from zlayer_native.client.http.client import Api
+from zlayer_native.client.http import http_backend as backend
 from zlayer_native.errors import NoLeader
 from zlayer_native.model.services import parse_service, rollout, to_spec
 from zlayer_native.model.workload.remedies import remedy_for
@@ -52,8 +49,7 @@ def test_a_list(zlayerd: Zlayerd, services: FakeServices) -> None:
     header, first, second = zlayerd("service", "ls").rows
     assert header == ["NAME", "KIND", "STATE", "READY", "PENDING", "VERSION", "HEALTH", "REASON"]
     assert first == ["api", "service", "rolling", "1/2", "1", "1", "degraded", "1 of 2 ready"]
-    # As from a leader that gives no verdict.
-    assert second == ["web", "service", "running", "2/2", "0", "1", "unknown", "-"]
+    assert second == ["web", "service", "running", "2/2", "0", "1", "unknown", "no verdict"]
     assert zlayerd("service", "ls", "-o", "wide").rows[1][-1] == waits
     assert zlayerd("service", "ls", "-o", "name").out == "api\nweb\n"
     assert zlayerd("service", "ls", "--limit", 1, "-o", "name").out == "api\n"
@@ -117,7 +113,7 @@ def test_ps_says_where_replicas_are_and_why_some_are_not(
     done = zlayerd("service", "ps", "web")
     assert done.rows[1][:4] == ["web.0", "w00", "healthy", "1m1s ago"]
     assert done.rows[1][6:8] == ["http=20001", "10.0.0.10"]
-    assert done.rows[-1] == ["3", "memory", "memory: wants 8 GiB, free 3.1 GiB (node 1003)"]
+    assert done.rows[-1] == ["3", "memory", "memory: wants 8 GiB, free 3.1 GiB (node w03)"]
     assert "waiting for a node for web.2\n1 of 3 replicas can't be placed\n" in done.err
     assert "no workers" not in done.err
     why = zlayerd("service", "ps", "web", "--why").rows
@@ -460,23 +456,11 @@ def test_other_changes_wait_as_well(zlayerd: Zlayerd, services: FakeServices) ->
     assert "--wait" in zlayerd("service", "rebalance", "web", "--dry-run", "--wait", code=2).err
 
 
-@pytest.mark.parametrize(("node_id", "code"), [(1000, 3), (1077, 0)])
-def test_a_rebalance_fails_if_its_replica_is_back_on_the_old_node(
-    zlayerd: Zlayerd,
-    services: FakeServices,
-    monkeypatch: pytest.MonkeyPatch,
-    node_id: int,
-    code: int,
-) -> None:
-    def rebalance(api: Api, *args: Any, **query: Any) -> Any:
-        services.replicas = {0: {"fence": 99, "node_id": node_id}}
-        return request(api, *args, **query) | {"move": 1}
-
-    request = Api.services_rebalance
-    monkeypatch.setattr(Api, "services_rebalance", rebalance)
-    services.replicas = {0: {"node_id": 1000}}
-    told = zlayerd("service", "rebalance", "web", "--wait", code=code).err
-    assert ("0 of 1 replicas moved; back on the old node: web.0" in told) == bool(code)
+def test_a_rebalance_fails_if_the_leader_says_so(zlayerd: Zlayerd, services: FakeServices) -> None:
+    zlayerd("service", "rebalance", "web", "--wait")
+    services.views["web"]["rebalance_failure"] = "0 of 1 replicas moved"
+    told = zlayerd("service", "rebalance", "web", "--wait", code=3).err
+    assert "web: 0 of 1 replicas moved" in told
 
 
 def test_logs_point_to_the_output_of_a_rolled_back_update(

@@ -1,7 +1,5 @@
 """`zlayerd service apply`: several files, warnings, and what `--wait` shows and calls done."""
 
-from __future__ import annotations
-
 import time
 from pathlib import Path
 from typing import Any
@@ -13,7 +11,6 @@ from tests.unit.cli.running import Zlayerd
 from tests.unit.model.services.fake_services import FakeServices
 from zlayer_native.model.services import parse_service, rollout, to_spec
 from zlayer_native.model.workload.image_health import CHECK_NOT_RUN, health_warning
-from zlayer_native.model.workload.image_volumes import uncovered_warning
 
 WEB = "name: web\nexec: [web]\n"
 APPLY = ("service", "apply", "-f", "-", "--wait")
@@ -132,21 +129,6 @@ def test_rm_waits_until_the_service_is_gone(
     services.notes = ["order: stop_first"]
     done = zlayerd(*remove)
     assert (done.out, done.err) == ("web: being removed, 0 to stop\n", "web: removed\n")
-
-
-def test_a_volume_of_the_image_that_a_replica_has_reported_is_warned_of_without_a_wait(
-    zlayerd: Zlayerd, services: FakeServices
-) -> None:
-    image = f"db@sha256:{'0' * 64}"
-    services.add("db", dict(to_spec(parse_service({"name": "db", "image": image}))))
-    services.replicas = {0: {"detail": uncovered_warning(["/var/db", "/cache"], ())}}
-
-    def warned(keys: str) -> str:
-        return zlayerd("service", "apply", "--dry-run", "-f", "-", stdin=f"name: db\n{keys}").err
-
-    assert "the image's VOLUME /cache, /var/db, so" in warned(f"image: {image}")
-    assert "VOLUME /cache, so" in warned(f"image: {image}\nvolumes: {{data: {{at: /var}}}}")
-    assert "VOLUME" not in warned(f"image: other{image}")
 
 
 @pytest.mark.parametrize(

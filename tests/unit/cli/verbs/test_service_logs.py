@@ -1,7 +1,5 @@
 """`service logs` has everything or says where its gap is: in Python, and by CLI over HTTP."""
 
-from __future__ import annotations
-
 import asyncio
 import copy
 import json
@@ -20,7 +18,7 @@ from zlayer_native.api.operations.logs import service_output as output
 from zlayer_native.api.operations.logs import streamed_logs
 from zlayer_native.api.operations.output import service_parts
 from zlayer_native.api.routes import streams
-from zlayer_native.client.library import service_output
+from zlayer_native.client.connection import service_output
 from zlayer_native.errors import JobNotFound, ServiceNotFound
 from zlayer_native.model.text import text
 from zlayer_native.system.processes import exits

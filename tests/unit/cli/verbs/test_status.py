@@ -1,9 +1,4 @@
-"""`zlayerd status`, and when `--check` says that something is wrong.
-
-Unless a test sets `health`, the leader gives no verdict, so the checks for older releases apply.
-"""
-
-from __future__ import annotations
+"""`zlayerd status`, and when `--check` says that something is wrong."""
 
 import json
 from types import SimpleNamespace
@@ -81,16 +76,13 @@ def test_tables_count_the_replicas_that_serve(zlayerd: Zlayerd, cluster: FakeClu
     assert zlayerd("service", "ls").rows[1][2:4] == ["degraded", "0/1"]
 
 
-def test_an_older_leader_is_not_called_well(zlayerd: Zlayerd) -> None:
-    assert dict(zlayerd("status", "--check").rows)["health"].startswith("unknown: a release before")
-
-
 def test_a_follower_says_what_it_does_not_know(
     zlayerd: Zlayerd, cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     cluster.state.add_node(1000, "w00")
     follower = {**cluster.state.status(), "role": "follower", "consistency": "stale"}
     monkeypatch.setattr(cluster.state, "status", lambda: follower)
+    cluster.state.health = health_view(by_leader=False)
     facts = dict(zlayerd("status").rows)
     assert facts["workers"] == "1"
     assert facts["heartbeats"] == facts["ttl"] == "not known here; ask the leader"
@@ -107,16 +99,18 @@ def test_a_quorum_at_a_glance(zlayerd: Zlayerd, cluster: FakeCluster) -> None:
         server_view(4, 10, voter=False),
     ]
     servers["leader"] = 2
+    down = {"health": "down", "reason": "does not answer", "alarm": True}
+    silent = [{"kind": "server", "id": 3, "name": "three", "verdict": down}]
+    cluster.state.health = health_view("degraded", "server 3 does not answer", servers=silent)
     done = zlayerd("status", "--check", code=3)
     said = "2 of 3 reachable, 2 needed; leader: 2; non-voters: 1"
     assert dict(done.rows)["servers"] == said
     assert done.err == "degraded: server 3 does not answer\n"
     servers["joining"] = [{"id": 5, "raft_addr": "10.0.0.5:3671"}]
-    told = "server 5 has enrolled and is not reached at 10.0.0.5:3671"
-    assert told in zlayerd("status", "--check", code=3).err
     assert "server 5 has enrolled" in zlayerd("raft", "peers").err
     del servers["joining"]
     servers["leader"] = None
+    cluster.state.health = health_view("down", "there is no leader", by_leader=False)
     done = zlayerd("status", "--check", code=3)
     assert dict(done.rows)["servers"] == "no leader: an election needs 2 of 3 servers"
     assert done.err == "down: there is no leader\n"
@@ -152,19 +146,12 @@ def test_check_exits_3_for_a_node_that_is_not_well(
     assert dict(zlayerd("status").rows)["health"] == f"degraded: 1 {state}"
 
 
-def test_check_exits_3_while_expiry_is_held(zlayerd: Zlayerd, cluster: FakeCluster) -> None:
-    cluster.state.expiry_held = True
-    assert "expiry is held" in zlayerd("status", "--check", code=3).err
-
-
-def test_a_wrong_clock_is_shown_and_is_a_reason(zlayerd: Zlayerd, cluster: FakeCluster) -> None:
+def test_a_wrong_clock_is_shown(zlayerd: Zlayerd, cluster: FakeCluster) -> None:
     servers = [{"id": id, "skew_ms": skew, "rtt_ms": 1} for id, skew in ((1, 4), (2, -12))]
     cluster.state.clock["servers"] = servers
     assert dict(zlayerd("status").rows)["clocks"] == "within 12ms of each other"
     servers.append({"id": 3, "skew_ms": 172_800_000, "rtt_ms": 1})
-    done = zlayerd("status", "--check", code=3)
-    assert done.err == "degraded: the clock of server 3 is wrong\n"
-    assert dict(done.rows)["clocks"] == "wrong: server 3 by +2d"
+    assert dict(zlayerd("status").rows)["clocks"] == "wrong: server 3 by +2d"
     servers[2]["skew_ms"] = -10_800_000
     assert dict(zlayerd("status").rows)["clocks"] == "wrong: server 3 by -3h"
     servers.pop()
@@ -185,39 +172,6 @@ def test_check_exits_6_when_nothing_answers(zlayerd: Zlayerd, cluster: FakeClust
     done = zlayerd("status", "--check", code=6)
     assert "connection refused" in done.err
     assert "hint: is `zlayerd server` running there?" in done.err
-
-
-@pytest.mark.parametrize(
-    ("fields", "told"),
-    [
-        ({}, ""),
-        ({"ready": 0}, "is down (0 of 2 ready)"),
-        ({"ready": 0, "phase": "rolling"}, "is down (0 of 2 ready)"),
-        ({"ready": 1}, "has 1 of 2 replicas ready"),
-        ({"ready": 1, "phase": "rolling"}, ""),
-        ({"ready": 1, "phase": "rolling", "paused": True}, "has 1 of 2 replicas ready"),
-        ({"phase": "held"}, "has a failed update that is held"),
-        ({"phase": "rolled_back"}, ""),
-        ({"ready": 0, "wanted": 0}, ""),
-        ({"ready": 0, "intent": "stop"}, ""),
-    ],
-)
-def test_check_exits_3_for_a_service_that_is_not_well(
-    zlayerd: Zlayerd, cluster: FakeCluster, fields: dict[str, object], told: str
-) -> None:
-    cluster.state.services.add("web", **fields)
-    done = zlayerd("status", "--check", code=3 if told else 0)
-    assert done.err == (told and f"degraded: service web {told}\n")
-
-
-def test_services_that_could_not_be_checked_are_not_called_well(
-    zlayerd: Zlayerd, cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    def refuse(request: object) -> None:
-        raise NoLeader("an election")
-
-    monkeypatch.setattr(cluster.state.services, "ask", refuse)
-    assert "services could not be checked" in zlayerd("status", "--check", code=3).err
 
 
 def test_wait_lasts_until_the_leader_answers(

@@ -1,7 +1,5 @@
 """`zlayerd systemd print`: what stands in the units."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from pathlib import Path

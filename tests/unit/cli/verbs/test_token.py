@@ -1,7 +1,5 @@
 """`zlayerd token`: the join command, prefixes, and reading a token without a server."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex
@@ -13,8 +11,8 @@ import yaml
 
 from tests.unit.cli.fake_cluster import JOIN_ADDRESS, FakeCluster
 from tests.unit.cli.running import AT_LEAST_1, Zlayerd
-from zlayer_native.node.identity.authority import Authority
-from zlayer_native.node.identity.token import TOKEN_CHARACTERS_MAX, decode
+from zlayer_native.identity.authority import Authority
+from zlayer_native.identity.token import TOKEN_CHARACTERS_MAX, decode
 
 ONE, TWO, OTHER = "ab" + "0" * 30, "ab" + "1" * 30, "cd" + "2" * 30
 NO_SERVER = ("--addr", "http://127.0.0.1:1")
@@ -96,7 +94,7 @@ def test_created_as_the_apis_document(zlayerd: Zlayerd, form: str) -> None:
     made = {"json": json.loads, "yaml": yaml.safe_load}[form](out)
     assert made.keys() == {
         "jti", "name", "token", "cluster_id", "expires_ms", "role", "uses_max", "labels",
-        "labels_allowed", "grants", "join_addresses", "join_address",
+        "labels_allowed", "grants", "join_addresses",
     }  # fmt: skip
     assert decode(made["token"]).claims.jti == made["jti"]
 

@@ -1,7 +1,5 @@
 """A follower shows a line that has no end yet, and neither loses nor repeats any of it."""
 
-from __future__ import annotations
-
 import sys
 
 import pytest

@@ -1,7 +1,5 @@
 """`zlayerd version`."""
 
-from __future__ import annotations
-
 import json
 import platform
 
@@ -22,7 +20,7 @@ def test_the_version_is_also_an_option(alone: Zlayerd) -> None:
 def test_version_for_programs(alone: Zlayerd) -> None:
     found = json.loads(alone("version", "-o", "json").out)
     assert found["zlayer_native"] == zlayer_native.__version__
-    assert found["packages"].keys() == {"cryptography", "grpcio", "httpx", "protobuf"}
+    assert found["packages"].keys() == {"cryptography", "grpcio", "protobuf"}
     assert all(found["packages"].values())
 
 

@@ -1,7 +1,5 @@
 """Builds the URLs of test servers."""
 
-from __future__ import annotations
-
 import ssl
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A lock that a command acquires over the HTTP API."""
 
-from __future__ import annotations
-
 from typing import Any, cast
 
 import pytest

@@ -1,7 +1,5 @@
 """A server's own secret does not go to another user's listener."""
 
-from __future__ import annotations
-
 import os
 import socket
 from collections.abc import Iterator

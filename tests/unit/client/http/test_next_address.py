@@ -1,7 +1,5 @@
 """A server whose name has several addresses."""
 
-from __future__ import annotations
-
 import socket
 import time
 from pathlib import Path

@@ -1,7 +1,5 @@
 """When the client goes on to the next server of its list, and when it must not."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.patience import PATIENCE

@@ -1,7 +1,5 @@
 """How the client chooses its server and its token, and when it refuses to send the token."""
 
-from __future__ import annotations
-
 import os
 import stat
 from pathlib import Path
@@ -112,9 +110,7 @@ def test_where_the_secret_is_found(
     data_dir = tmp_path / "data"
     data_dir.mkdir()
     (data_dir / "admin.token").write_text((right if source == order[-1] else wrong).read_text())
-    alone.monkeypatch.setattr(
-        "zlayer_native.system.files.data_dir.default_data_dir", lambda: data_dir
-    )
+    alone.monkeypatch.setattr("zlayer_native.client.http.target.default_data_dir", lambda: data_dir)
     args: list[object] = ["status", "--addr", cluster.url]
     if source == "flag":
         alone.monkeypatch.setenv("ZLAYER_TOKEN_FILE", str(wrong))
@@ -133,9 +129,7 @@ def test_where_the_secret_is_found(
 def test_the_local_admin_secret_is_for_this_machine_alone(alone: Zlayerd, tmp_path: Path) -> None:
     (tmp_path / "admin.token").write_text("zlat_local-secret\n")
     alone.secrets = ["zlat_local-secret"]
-    alone.monkeypatch.setattr(
-        "zlayer_native.system.files.data_dir.default_data_dir", lambda: tmp_path
-    )
+    alone.monkeypatch.setattr("zlayer_native.client.http.target.default_data_dir", lambda: tmp_path)
     done = alone("status", "--addr", "https://srv-1:3669", code=5)
     assert "no API secret was found (the local admin token is never sent" in done.err
 

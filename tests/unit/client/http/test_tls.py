@@ -1,7 +1,5 @@
 """https: the server's certificate is verified before the secret is sent."""
 
-from __future__ import annotations
-
 import datetime
 import ipaddress
 import socket

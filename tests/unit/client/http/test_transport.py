@@ -1,7 +1,5 @@
 """Requests and WebSockets: kept connections, TLS, and each kind of proxy."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import random

@@ -1,12 +1,11 @@
 """What `apply` says of an `env_file` that Docker Compose would read otherwise."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest
 
 from zlayer_native.client.apply.parts import read_file_parts
+from zlayer_native.errors import ConfigError
 from zlayer_native.model.services import Service
 
 
@@ -20,7 +19,6 @@ def warnings(folder: Path, lines: str, keys: str = "") -> list[str]:
 @pytest.mark.parametrize(
     ("written", "said"),
     [
-        ("cdn.$D", "a $D without braces"),
         ('"hun$ter2"', "without braces"),
         ("a\\$D", "without braces"),
         ("hun$$ter2", "$$, which stays"),
@@ -39,6 +37,12 @@ def test_a_difference_is_named_without_the_value(tmp_path: Path, written: str, s
     assert "ter2" not in warning.partition("a.env")[2]
 
 
+@pytest.mark.parametrize("written", ["cdn.$D", '"cdn.$D"'])
+def test_an_earlier_variable_without_braces_is_refused(tmp_path: Path, written: str) -> None:
+    with pytest.raises(ConfigError, match=r"a\.env:2: KEY has a \$D without braces"):
+        warnings(tmp_path, f"KEY={written}")
+
+
 def test_lines_that_compose_reads_the_same_way_get_no_warning(tmp_path: Path) -> None:
     alike = ["${D}", "$${D}", "$${ZLAYER_SLOT}", "'$D $$ ${D}'", "a$", "a$1b", "$${N:-x}", "a #$b"]
     assert warnings(tmp_path, "\n".join(f"K{at}={one}" for at, one in enumerate(alike))) == []
@@ -46,5 +50,5 @@ def test_lines_that_compose_reads_the_same_way_get_no_warning(tmp_path: Path) ->
 
 def test_only_values_that_are_used_count_and_warnings_are_few(tmp_path: Path) -> None:
     assert warnings(tmp_path, "A=$D\nA=b\nOWN=$D", "env: {OWN: x}") == []
-    many = warnings(tmp_path, "\n".join(f"K{at}=$D" for at in range(15)))
+    many = warnings(tmp_path, "\n".join(f"K{at}=$E" for at in range(15)))
     assert (len(many), "and 5 more" in many[-1]) == (11, True)

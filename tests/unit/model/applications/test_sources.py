@@ -1,7 +1,5 @@
 """The files of an application: `vars`, `env_file`, `each`, what is skipped, and the order."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import shlex
@@ -49,9 +47,10 @@ def test_an_option_wins_over_a_file_and_that_over_the_default():
     assert web(keys, "staging.yaml", a=3003).ports == {"a": 3003, "b": 2002, "c": 1001}
 
 
-def test_a_document_without_vars_is_left_alone_with_a_warning():
-    assert web("env: {A: '${var.a}'}").env == {"A": "${var.a}"}
-    assert "has no `vars`" in Sources(["."], {}, []).warnings[0]
+def test_a_reference_needs_vars_unless_it_is_escaped():
+    with pytest.raises(ConfigError, match="has no `vars`"):
+        web("env: {A: '${var.a}'}")
+    assert web("env: {A: '$${var.a}'}").env == {"A": "${var.a}"}
 
 
 @pytest.mark.parametrize(

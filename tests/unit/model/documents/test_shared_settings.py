@@ -1,7 +1,5 @@
 """`settings_from` repeats an earlier document's settings, and nothing else."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

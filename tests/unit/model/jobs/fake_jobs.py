@@ -1,7 +1,5 @@
 """Jobs as the core shows them: every name is that of a job whose one run has failed."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from zlayer_native.model.jobs.declaration import Job

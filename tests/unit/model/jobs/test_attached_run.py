@@ -1,14 +1,11 @@
 """`zlayerd run` never reports success for output that it has lost, or hides a run that goes on."""
 
-from __future__ import annotations
-
 import signal
 from unittest.mock import AsyncMock, Mock
 
 import pytest
 
 from tests.unit.model.jobs.fake_jobs import RUN
-from zlayer_native.cli.verbs.inside import terminal
 from zlayer_native.cli.verbs.inside.signals import Signalled
 from zlayer_native.cli.verbs.job import attached
 from zlayer_native.cli.verbs.job.submitting import Submitted
@@ -52,7 +49,7 @@ def test_an_interactive_run_that_can_not_be_cancelled_is_said_to_go_on(monkeypat
         job for job in [{"run": {**RUN, "state": "running", "ended_ms": None}, "lanes": [lane]}]
     )
     monkeypatch.setattr(attached.waiting, "states", Mock(return_value=states))
-    monkeypatch.setattr(terminal, "converse", Mock(side_effect=ApiError("it broke")))
+    monkeypatch.setattr(attached, "converse", Mock(side_effect=ApiError("it broke")))
     api = Mock(jobs_cancel=Mock(side_effect=ApiError("no answer")))
     api.within.return_value = api
     run = attached.InteractiveRun(api, "shell", Submitted(1, ""), has_input=True, has_terminal=True)
@@ -77,7 +74,6 @@ def last_part(text="", *, failed=False):
     [
         ([last_part(failed=True), last_part("late")], 600, exits.OK, "not connected"),
         ([last_part(failed=True)], 0, exits.DEGRADED, "not connected"),
-        ([last_part("from an older server: \ufffd")], 0, exits.DEGRADED, "were replaced"),
     ],
 )
 def test_success_needs_all_of_the_output(monkeypatch, capsys, parts, patience, code, told):

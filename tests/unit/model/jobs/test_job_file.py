@@ -1,7 +1,5 @@
 """The job file: its keys, its errors, the core's form of it, and its page in the docs."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest
@@ -15,6 +13,7 @@ from zlayer_native.model.jobs.spec import _fields, job_declaration_of, job_to_sp
 from zlayer_native.model.services import read_services
 from zlayer_native.model.services.advice import advise
 from zlayer_native.model.services.declaration import Service
+from zlayer_native.model.services.refusals import refusals
 from zlayer_native.model.workload.messages import OWN_KEYS
 
 PAGE = (Path(__file__).parents[4] / "docs/guides/jobs.md").read_text()
@@ -88,9 +87,9 @@ def test_a_shown_job_can_be_declared_again() -> None:
 
 def test_only_a_gang_has_ranks() -> None:
     words = ["train", "${TASK_INDEX}", "${RANK}"]
-    assert advise(Job(name="a", exec=words, gang=True)) == []
-    (warning,) = advise(Job(name="a", exec=words))
-    assert warning.startswith("exec: ${RANK} is passed on as written")
+    assert refusals(Job(name="a", exec=words, gang=True)) == []
+    ((key, reason),) = refusals(Job(name="a", exec=words))
+    assert (key, reason.split()[0]) == ("exec", "${RANK}")
 
 
 def test_the_file_and_the_core_have_the_same_keys() -> None:

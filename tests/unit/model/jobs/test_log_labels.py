@@ -1,7 +1,5 @@
 """What `zlayerd job logs` prints in front of lines, and about missing output."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """A task's output never begins anew without a line that says so."""
 
-from __future__ import annotations
-
 import pytest
 
 from zlayer_native.model.output.lines import Piece

@@ -1,7 +1,5 @@
 """The output of a run is read to its end, from any number of lanes."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

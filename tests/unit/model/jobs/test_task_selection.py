@@ -1,7 +1,5 @@
 """What people may write for `only`."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

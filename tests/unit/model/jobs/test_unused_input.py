@@ -1,13 +1,12 @@
 """`zlayerd run` notices input that was meant for its command, and takes none of it."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path
 
 import pytest
 
+import zlayer_native
 from zlayer_native.cli.verbs.inside import unused_input
 
 
@@ -26,7 +25,9 @@ from zlayer_native.cli.verbs.inside import unused_input
 )
 def test_only_waiting_input_counts(tmp_path: Path, script: str, printed: str) -> None:
     (tmp_path / "lines").write_text("1\n2\n")
-    program = Path(unused_input.__file__).read_text() + "print(has_unused_input())"
+    packages = str(Path(zlayer_native.__file__).parents[1])  # `-S` starts faster, but lacks them.
+    program = f"import sys; sys.path.append({packages!r})\n"
+    program += Path(unused_input.__file__).read_text() + "print(has_unused_input())"
     (tmp_path / "look.py").write_text(program)
     script = f"look() {{ '{sys.executable}' -S look.py; }}; export -f look; {script}"
     done = subprocess.run(["bash", "-c", script], cwd=tmp_path, capture_output=True, check=True)

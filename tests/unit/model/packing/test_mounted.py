@@ -1,7 +1,5 @@
 """What `mounts` ships."""
 
-from __future__ import annotations
-
 import tarfile
 from io import BytesIO
 from pathlib import Path

@@ -1,7 +1,6 @@
 """Packing: equal contents give equal bytes, and ignore files work as they do in git."""
 
-from __future__ import annotations
-
+import contextlib
 import hashlib
 import json
 import os
@@ -15,6 +14,7 @@ from tests.unit.model.packing.trees import opened, tree
 from zlayer_native.errors import ConfigError
 from zlayer_native.model.documents.local_files import resolve
 from zlayer_native.model.packing import packing
+from zlayer_native.model.packing.mounted import pack_mounts
 from zlayer_native.model.packing.packing import Contents, pack
 from zlayer_native.model.services import read_services
 
@@ -161,7 +161,14 @@ _CERTIFICATE = "-----BEGIN CERTIFICATE-----\n"
     [
         (".env", "A=1", True),
         ("deploy/.env.production", "A=1", True),
-        (".ssh/id_ed25519", "", True),
+        (".ssh/id_ed25519", "x", True),
+        (".env", _CERTIFICATE, True),
+        ("ada", f"zlat_{'a' * 43}\n", True),
+        ("chain.pem", _CERTIFICATE * 1000 + _KEY, True),
+        (".docker/config.json", '{"auths": {"r": {"auth": "YTpi"}}}', True),
+        (".envrc", "export DB_PASSWORD=hunter2", True),
+        (".envrc", "use flake", False),
+        (".env", "", False),
         ("tls.pem", _CERTIFICATE + _KEY, True),
         ("project-4711.json", json.dumps({"private_key": _KEY}), True),
         (".npmrc", "//registry.example.com/:_authToken=abc", True),
@@ -172,11 +179,41 @@ _CERTIFICATE = "-----BEGIN CERTIFICATE-----\n"
         ("credentials.py", "HEAD = '-----BEGIN PRIVATE KEY-----'", False),
     ],
 )
-def test_a_file_that_looks_like_a_credential_gets_a_warning(
+def test_a_file_that_looks_like_a_credential_is_refused(
     tmp_path: Path, name: str, content: str, is_suspect: bool
 ) -> None:
-    warnings = pack(tree(tmp_path, {name: content})).warnings
-    assert [f"credentials: {name};" in one for one in warnings] == [True] * is_suspect
+    tree(tmp_path, {name: content})
+    if is_suspect:
+        with pytest.raises(ConfigError, match=f"credentials: {name}.*`!/{name}`"):
+            pack(tmp_path)
+        tree(tmp_path, {".zlayerignore": f"!/{name}"})
+    assert content.encode() in b"".join(pack(tmp_path).chunks())
+
+
+@pytest.mark.parametrize(
+    ("lines", "is_sent"),
+    [("!*.key", True), ("!certs/a.key", True), ("!certs/", False), ("!certs/**", False)],
+)
+def test_only_a_line_that_names_a_credential_sends_it(
+    tmp_path: Path, lines: str, is_sent: bool
+) -> None:
+    tree(tmp_path, {"certs/a.key": _KEY, ".zlayerignore": lines})
+    with contextlib.nullcontext() if is_sent else pytest.raises(ConfigError, match=r"certs/a\.key"):
+        assert _KEY.encode() in b"".join(pack(tmp_path).chunks())
+
+
+def test_a_credential_is_refused_as_a_single_file_and_in_a_mount(tmp_path: Path) -> None:
+    tree(tmp_path, {".env": "A=1"})
+    for send in (
+        lambda: pack(tmp_path / ".env"),
+        lambda: pack_mounts({"/app/.env": tmp_path / ".env"}, {}),
+        lambda: pack_mounts({"/app": tmp_path}, {}),
+    ):
+        tree(tmp_path, {".zlayerignore": ""})
+        with pytest.raises(ConfigError, match=r"credentials: \.env"):
+            send()
+        tree(tmp_path, {".zlayerignore": "!.env"})
+        send()
 
 
 def test_too_many_files_are_named(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -1,7 +1,5 @@
 """Which files of a folder are sent: git's own answer on generated trees, and our additions."""
 
-from __future__ import annotations
-
 import os
 import random
 import shutil
@@ -284,9 +282,8 @@ SAVED = {
     "cr": (_LINES.replace("\n", "\r").encode(), True),
     "utf-16": (_LINES.replace("\n", "\r\n").encode("utf-16"), True),
     "utf-16-be": (f"\ufeff{_LINES}".encode("utf-16-be"), True),
-    "latin-1": (_LINES.encode("latin-1"), True),
-    "appended by powershell": (b"ca*\n" + "key\r\n".encode("utf-16-le"), True),
-    "appended by bash": ("ca*\r\n".encode("utf-16") + b"key\n", True),
+    "utf-32": (_LINES.encode("utf-32"), True),
+    "comment in latin-1": ("# Schlüssel\n".encode("latin-1") + "key\ncafé\n".encode(), False),
 }
 
 
@@ -302,11 +299,17 @@ def test_an_ignore_file_holds_however_it_was_saved(tmp_path: Path, name: str, sa
     assert code(tmp_path) == "main"
 
 
-@pytest.mark.parametrize(
-    ("content", "why"),
-    [("a\nkéy\n".encode("utf-16-le"), "2: its encoding"), (b"\n\n" + b"*" * 5000, "3: a pattern")],
-    ids=["no-bom", "long"],
-)
+UNCLEAR = {
+    "no-bom": ("a\nkéy\n".encode("utf-16-le"), "1: this line is not UTF-8: save"),
+    "latin-1": (_LINES.encode("latin-1"), "3: this line is not UTF-8: save"),
+    "appended by powershell": (b"a\n# b" + "key\r\n".encode("utf-16-le"), "2: this line is not"),
+    "appended by bash": ("a\r\n".encode("utf-16") + b"key\n", "2: encodings seem mixed: save"),
+    "odd length": ("a\r\n".encode("utf-16") + b"keys\n", "2: byte 0x0a is not UTF-16-LE: save"),
+    "long": (b"\n\n" + b"*" * 5000, "3: a pattern"),
+}
+
+
+@pytest.mark.parametrize(("content", "why"), UNCLEAR.values(), ids=UNCLEAR)
 def test_an_ignore_file_that_is_unclear_is_refused(
     tmp_path: Path, content: bytes, why: str
 ) -> None:

@@ -1,7 +1,5 @@
 """Creates folders to pack, and opens the packed archives."""
 
-from __future__ import annotations
-
 import io
 import tarfile
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Services as hypothesis makes them: plain data in the service file's form."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """Compares the keys of a file with those in the manual."""
 
-from __future__ import annotations
-
 import json
 import re
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Services as the core shows them, and the rules of the core that callers can notice."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 
@@ -12,6 +10,7 @@ REASON = {
     "nodes": 3,
     "text": "memory: wants 8 GiB, free 3.1 GiB",
     "node_id": 1003,
+    "node_name": "w03",
 }
 
 
@@ -39,6 +38,13 @@ def former_view(service: str, slot: int) -> dict[str, Any]:
     """A replica that has ended, with every field that the core gives."""
     node = {"node_id": 1009, "node_name": "w09"}
     return {"name": f"{service}.{slot}", "slot": slot, "fence": 20 + slot, "version": 1, **node}
+
+
+def _is_done(view: dict[str, Any]) -> bool:
+    if view["intent"] != "run":
+        return view["intent"] == "stop" and not view["running"]
+    is_short = view["ready"] < view["wanted"] or view["pending"] or view.get("moving")
+    return view["phase"] in ("done", "rolled_back") and not is_short
 
 
 class FakeServices:
@@ -152,6 +158,7 @@ class FakeServices:
             view.update(self.progress.pop(0))
         node = {"node_id": 1003, "node_name": "w03", "reason": "memory", "text": REASON["text"]}
         return {
+            "done_in_ms": 0 if _is_done(view) else None,
             **view,
             "spec": self.specs[name][view["version"]],
             "versions": [{"version": 1, "at_ms": 1_795_578_079_000, "by": "anna"}],

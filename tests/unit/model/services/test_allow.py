@@ -1,7 +1,5 @@
 """The key `allow`, and the renewal of a replica's identity."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

@@ -1,7 +1,5 @@
 """A brief part of a log is small whatever was printed, and the parts together are the whole log."""
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from typing import Any, cast

@@ -1,7 +1,5 @@
 """The manual has every key with its default, and its example is valid."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from tests.unit.model.services.documented_keys import defaults, documented

@@ -1,7 +1,5 @@
 """The keys `files` and `env_from_secret`, and the warnings about secrets in the clear."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest
@@ -9,7 +7,6 @@ import pytest
 from zlayer_native.errors import ConfigError
 from zlayer_native.model.documents.local_files import resolve
 from zlayer_native.model.services import Service, normalized, read_services, to_spec
-from zlayer_native.model.services.advice import advise
 
 
 def read(folder: Path, keys: str) -> Service:
@@ -58,26 +55,9 @@ def test_a_mistake_is_reported_with_its_line(tmp_path: Path, keys: str, said: st
     assert "hunter2" not in problem
 
 
-@pytest.mark.parametrize(
-    ("name", "value", "warns"),
-    [
-        ("DB_PASSWORD", "hunter2", True),
-        ("stripe_api_key", "hunter2", True),
-        ("DATABASE_URL", "postgres://shop:hunter2@db/shop", True),
-        ("DATABASE_URL", "postgres://shop:${DB}@db/shop", False),
-        ("PASSWORD_FILE", "hunter2", False),
-        ("TOKEN_TTL", "60", False),
-        ("GOOGLE_APPLICATION_CREDENTIALS", "${REPLICA_FILES}/a", False),
-    ],
-)
-def test_a_variable_that_looks_like_a_secret(name: str, value: str, warns: bool) -> None:
-    keys = {"env_from_secret": {"DB": "db"}, "files": {"a": {"secret": "a"}}}
-    warnings = advise(Service(name="a", exec=["run"], env={name: value}, **keys))
-    assert [f"env.{name} looks like a secret" in line for line in warnings] == [True] * warns
-    assert "hunter2" not in "".join(warnings)
-
-
-@pytest.mark.parametrize(("word", "warns"), [("${DB}", True), ("$${DB}", False), ("$DB", False)])
-def test_a_secret_on_the_command_line(word: str, warns: bool) -> None:
-    warnings = advise(Service(name="a", exec=["sh", "-c", word], env_from_secret={"DB": "db"}))
-    assert ["on the command line" in line for line in warnings] == [True] * warns
+def test_a_local_credential_is_not_read_into_the_declaration(tmp_path: Path) -> None:
+    (tmp_path / ".env").write_text("A=hunter2")
+    with pytest.raises(ConfigError, match=r"s\.yaml:3: files\.settings: .*\{secret: NAME\}"):
+        read(tmp_path, "files: {settings: {from: .env}}")
+    service = read(tmp_path, "files: {settings: {from: .env}}\nallow_plaintext: settings")
+    assert service.files == {"settings": {"text": "A=hunter2"}}

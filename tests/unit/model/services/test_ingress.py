@@ -1,7 +1,5 @@
 """Middlewares of routes, and the file that `zlayerd ingress print` writes."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 from typing import Any
@@ -49,7 +47,6 @@ def test_new_keys_are_left_out_unless_they_are_set() -> None:
     assert normalized(routed("staff"))["route"]["middlewares"] == ["staff"]
     assert "middlewares" not in normalized(routed([]))["route"]
     assert normalized(ingress())["certificates"] == {"1.crt": "1.key"}
-    assert "certificates" not in normalized(ingress(checks_certificates=False))
     with pytest.raises(ConfigError, match=r"there is no file a\.key"):
         Service(
             name="a", exec=["a"], files={"a.crt": {"text": ""}}, certificates={"a.crt": "a.key"}

@@ -1,7 +1,5 @@
 """Assembling lines from chunks of output, for each replica and stream."""
 
-from __future__ import annotations
-
 from zlayer_native.model.output.lines import MISSING, OutputLines, Piece
 
 

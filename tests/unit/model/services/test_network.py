@@ -1,7 +1,5 @@
 """The keys `network`, `aliases` and `publish`."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 
@@ -18,7 +16,7 @@ from zlayer_native.model.workload.network import (
     swapped_warnings,
     unreachable_warning,
 )
-from zlayer_native.model.workload.variables import address_warning
+from zlayer_native.model.workload.variables import missing_address
 
 
 def service(**keys: Any) -> Service:
@@ -122,9 +120,9 @@ def test_the_address_of_a_need_works_only_in_its_network():
     web = service(needs=["db"], env={"URL": "${DB_HOST}"})
     needed = {"kind": "service", "ports": {}}
     several = needed | {"network": "shop", "replicas": 2}
-    assert "has 2 replicas" in str(address_warning(web, "db", several))
-    assert address_warning(web, "db", needed | {"network": "shop"}) is None
-    assert "add it to `network`" in str(address_warning(web, "db", needed | {"network": ["a"]}))
+    assert "has 2 replicas" in str(missing_address(web, "db", several))
+    assert missing_address(web, "db", needed | {"network": "shop"}) is None
+    assert "add it to `network`" in str(missing_address(web, "db", needed | {"network": ["a"]}))
 
 
 def test_a_need_that_nothing_leads_to_and_swapped_ports_are_warned_of() -> None:

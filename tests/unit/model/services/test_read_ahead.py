@@ -1,7 +1,5 @@
 """Reading ahead changes no answer, and is bounded."""
 
-from __future__ import annotations
-
 import asyncio
 
 from zlayer_native.model.streams.frames import CHUNK_BYTES

@@ -1,7 +1,5 @@
 """Service files: what is read, and what is said of a file that can't be used."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 
@@ -132,6 +130,15 @@ def test_a_problem_has_its_line_and_its_key(file: Path, text: str, told: str) ->
     file.write_text(f"# A comment.\nname: web\n{text}\n")
     (found,) = problems(file)
     assert found.startswith(told)
+
+
+@pytest.mark.parametrize(
+    "pasted", ["```yaml\n{}```\n", "{}```\n", "~~~\n{}~~~\n", "{}---\n```\nname: b\n"]
+)
+def test_a_pasted_markdown_fence_is_named(file: Path, pasted: str) -> None:
+    file.write_text(pasted.format("name: web\nexec: [a]\n"))
+    (found,) = problems(file)
+    assert "without the Markdown fence" in found
 
 
 def test_a_service_needs_a_name(file: Path) -> None:

@@ -1,7 +1,5 @@
 """When a rollout is done, when it has failed, and what it waits for."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest
@@ -15,41 +13,6 @@ def view(**fields: Any) -> dict[str, Any]:
     common = {"name": "web", "intent": "run", "phase": "done", "version": 2, "paused": False}
     counts = {"wanted": 2, "ready": 2, "running": 2, "pending": 0, "message": None, "reasons": []}
     return {**common, **counts, "rollback_to": None, "replicas": [], "waits": [], **fields}
-
-
-@pytest.mark.parametrize(
-    ("fields", "is_done"),
-    [
-        ({}, True),
-        ({"ready": 1}, False),
-        ({"pending": 1}, False),
-        ({"moving": 1}, False),
-        ({"replicas": [replica_view("web", 2, state="stopping")]}, False),
-        # Just started, between two crashes, and recovered.
-        ({"replicas": [replica_view("web", 0, since_ms_ago=300)], "waits": ["w"]}, False),
-        ({"replicas": [replica_view("web", 0, since_ms_ago=300)]}, True),
-        ({"replicas": [replica_view("web", 0, since_ms_ago=3000)], "waits": ["w"]}, True),
-        (
-            {"replicas": [replica_view("web", 0, since_ms_ago=3000, restarts=3)], "waits": ["w"]},
-            False,
-        ),
-        ({"replicas": [replica_view("web", 0, restarts=3)], "waits": ["w"]}, True),
-        ({"phase": "rolling"}, False),
-        ({"phase": "rolling_back"}, False),
-        ({"phase": "held"}, False),
-        # It went back to the version that was asked for, or to another one.
-        ({"phase": "rolled_back"}, True),
-        ({"phase": "rolled_back", "ready": 1}, False),
-        ({"phase": "rolled_back", "version": 1}, False),
-        ({"intent": "stop"}, False),
-        ({"intent": "stop", "running": 0, "phase": "held"}, True),
-        ({"intent": "remove", "running": 0}, False),
-    ],
-)
-def test_a_rollout_is_done_when_all_wanted_replicas_are_ready(
-    fields: dict[str, Any], is_done: bool
-) -> None:
-    assert rollout.is_done(view(**fields), version=2) is is_done
 
 
 @pytest.mark.parametrize(
@@ -73,15 +36,16 @@ def test_a_failed_rollout_gives_its_reason(fields: dict[str, Any], told: str | N
     assert rollout.failure(view(**fields), version=2) == told
 
 
-def test_the_core_decides_where_it_says_anything() -> None:
+def test_the_core_decides_when_a_rollout_is_done() -> None:
     assert not rollout.is_done(view(done_in_ms=None))
     assert rollout.is_done(view(done_in_ms=0, ready=0))
     assert not rollout.is_done(view(done_in_ms=0, phase="rolled_back", version=1), version=2)
+    assert rollout.is_done(view(done_in_ms=0, phase="rolled_back"), version=2)
     assert rollout.pause(view(done_in_ms=700))[1] == 0.7
 
 
 def test_without_a_version_every_return_is_a_failure() -> None:
-    returned = view(phase="rolled_back")
+    returned = view(phase="rolled_back", done_in_ms=0)
     assert rollout.failure(returned)
     assert not rollout.is_done(returned)
 
@@ -91,10 +55,6 @@ def test_without_a_version_every_return_is_a_failure() -> None:
     [
         ({"ready": 1}, "1 of 2 are ready"),
         ({"message": "health of web.1, 9 s of 300 s"}, "health of web.1, 9 s of 300 s"),
-        (
-            {"message": "a node for web.1", "reasons": [{"text": "no gpu", "node_id": 7}]},
-            "a node for web.1\nno gpu (node 7)",
-        ),
         ({"replicas": [replica_view("web", 2, state="stopping")]}, "web.2 is still stopping"),
         (
             {
@@ -109,3 +69,26 @@ def test_without_a_version_every_return_is_a_failure() -> None:
 )
 def test_a_pending_rollout_says_what_it_waits_for(fields: dict[str, Any], told: str) -> None:
     assert rollout.awaited(view(**fields)) == told
+
+
+@pytest.mark.parametrize(
+    "state", [{}, {"paused": True, "phase": "rolling"}, {"phase": "held"}, {"phase": "rolled_back"}]
+)
+def test_a_new_secret_waits_only_for_the_stale_replicas(state):
+    def outcome(**repairs):
+        service = view(done_in_ms=None, **state, **repairs)
+        return rollout.is_done(service, 2, "put"), rollout.failure(service, 2, "put")
+
+    assert outcome(repairing=0) == (True, None)
+    assert outcome(repairing=1) == (False, None)
+    stopping = replica_view("web", 0, state="stopping")
+    assert outcome(repairing=0, replicas=[stopping]) == (False, None)
+    assert outcome(repairing=0, replicas=[stopping | {"state": "unknown"}]) == (True, None)
+    is_done, failure = outcome(repairing=1, repair_failure="web.0 on w1: exit code 1")
+    assert (is_done, "web.0 on w1: exit code 1" in failure) == (False, True)
+
+
+def test_a_failing_restart_fails_a_wait_unless_an_update_may_fix_it():
+    failing = {"repairing": 1, "repair_failure": "web.0 on w1: exit code 1", "done_in_ms": None}
+    assert rollout.failure(view(**failing))
+    assert not rollout.failure(view(phase="rolling", **failing))

@@ -1,7 +1,5 @@
 """The service file's form and the core's: both ways, and the defaults of both."""
 
-from __future__ import annotations
-
 import json
 import re
 from pathlib import Path
@@ -132,7 +130,7 @@ def test_the_spec_has_every_field_of_the_core() -> None:
     later |= {"env_from_secret": {"A": "db"}, "files": {"a": {"secret": "db"}}}
     later |= {"build": ["make"], "volumes": {"data": {}}}
     later |= {"ports": {"http": "auto"}, "route": {"host": "shop.example.com"}}
-    later |= {"certificates": {"a": "a"}}
+    later |= {"certificates": {"a": "a"}, "keep": ["db.sqlite3"], "disposable": ["cache/"]}
     later |= {"extra_requirements": ["gunicorn"], "python_version": "3.12"}
     spec = to_spec(parse_service({"name": "web", "exec": ["web"], **later}))
     placed = {"sandbox": True, "network": "shop", "files": {"a": {"text": "", "at": "/etc/a"}}}
@@ -154,5 +152,5 @@ def test_the_spec_has_every_field_of_the_core() -> None:
         known = set(re.findall(r"^    pub (\w+):", body, re.MULTILINE))
         # The core fills these in itself.
         own = {"attached", "feature_level", "exact_requirements", "project", "owner", "container"}
-        own |= {"reachable_route", "is_task"}
+        own |= {"reachable_route", "is_task", "strict"}
         assert known - own == set(fields), struct

@@ -1,7 +1,5 @@
 """Alternative spellings in service files: which are accepted, corrected or warned about."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 
@@ -124,10 +122,6 @@ def test_a_command_with_a_password_is_not_spelled_out(read: Read) -> None:
         ("health: {exec: [CMD, curl]}", "health.exec runs a program named CMD"),
         ("exec: [sleep,\u00a09]", "exec has a non-breaking space"),
         ("env: {A: b\u00a0}", "env.A has a non-breaking space"),
-        ("env: {A: '${B:-hunter2}'}", "env.A: ${B:-…} is passed on as written"),
-        ("exec: [web, '${ZLAYER_SLOT:?}']", "exec: ${ZLAYER_SLOT:?…} is passed on as written"),
-        ("exec: [web, $ZLAYER_SLOT]", "passed on as written; write ${ZLAYER_SLOT}"),
-        ("needs: [db]\nenv: {A: '${DB_HOSTNAME}'}", "env.A: ${DB_HOSTNAME} is passed on"),
     ],
 )
 def test_a_valid_but_surprising_value_gets_a_warning(read: Read, typed: str, told: str) -> None:

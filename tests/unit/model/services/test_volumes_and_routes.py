@@ -1,7 +1,5 @@
 """`volumes`, `route`, `build` and the headers of a probe in the service file."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest
@@ -9,7 +7,7 @@ import pytest
 from zlayer_native.errors import ConfigError
 from zlayer_native.model.jobs.declaration import Job
 from zlayer_native.model.services import Service, normalized, to_spec
-from zlayer_native.model.services.advice import advise
+from zlayer_native.model.services.refusals import refusals
 from zlayer_native.model.workload.private_parts import without_private_parts
 
 WEB = {"name": "web", "exec": ["serve"], "ports": {"http": "auto"}}
@@ -71,7 +69,43 @@ def test_shown_volumes_and_routes_can_be_declared_again(
     assert spec["update"].get("unready_first_ms") == delay
     assert to_spec(Service(**normalized(service))) == spec
     assert "private" not in str(without_private_parts(normalized(service)))
-    assert advise(service) == ["volumes.models.read_only is not enforced without image or sandbox"]
+
+
+@pytest.mark.parametrize(
+    ("keys", "refused"),
+    [({}, ["volumes.models.read_only"]), ({"sandbox": True}, []), ({"image": "app:1"}, [])],
+)
+def test_read_only_is_refused_where_it_can_not_be_enforced(
+    keys: dict[str, object], refused: list[str]
+) -> None:
+    volumes = {"models": {"host": "/data/models", "read_only": True}}
+    for model in (Service, Job):
+        workload = model(name="a", exec=["run"], volumes=volumes, **keys)
+        assert [key for key, _ in refusals(workload)] == refused
+
+
+@pytest.mark.parametrize(
+    ("volume", "update", "order"),
+    [
+        ({"host": "/srv/db"}, {}, "stop_first"),
+        ({"host": "/srv/db"}, {"parallel": 2}, "stop_first"),
+        ({"host": "/srv/db"}, {"order": "start_first"}, "start_first"),
+        ({"host": "/srv/db", "read_only": True}, {}, "start_first"),
+        ({"host": "/run/app.sock"}, {}, "start_first"),
+    ],
+)
+def test_two_versions_write_to_a_path_of_the_host_only_on_request(
+    volume: dict[str, object], update: dict[str, object], order: str
+) -> None:
+    service = Service(**WEB, sandbox=True, volumes={"data": volume}, update=update)
+    sent = service.model_dump(mode="json", exclude_unset=True)
+    for declared in (sent, normalized(service)):
+        assert to_spec(Service(**declared))["update"]["order"] == order
+
+
+def test_two_ports_with_one_variable_are_refused() -> None:
+    ((key, reason),) = refusals(Service(name="a", exec=["run"], ports={"a-b": 1, "a_b": 2}))
+    assert (key, "PORT_A_B" in reason) == ("ports.a_b", True)
 
 
 @pytest.mark.parametrize(
@@ -85,9 +119,9 @@ def test_process_1_has_dockers_time_to_stop(keys: dict[str, object], timeout: st
     assert Job(name="a", image="nginx:1", **keys).stop.timeout == timeout
 
 
-def test_a_variable_for_the_bundler_that_the_build_lacks_is_pointed_out() -> None:
+def test_a_variable_for_the_bundler_that_the_build_lacks_is_refused() -> None:
     keys = WEB | {"artifact": ARTIFACT, "env": {"VITE_API": "a", "OTHER": "b"}}
-    (told,) = advise(Service(**keys, build=["npm", "run", "build"]))
-    assert told.startswith("build does not get VITE_API")
-    assert advise(Service(**keys, build=["sh", "-c", "VITE_API=$VITE_API npm run build"])) == []
-    assert advise(Service(**keys)) == []
+    ((_, reason),) = refusals(Service(**keys, build=["npm", "run", "build"]))
+    assert reason.startswith("a bundler needs VITE_API")
+    assert refusals(Service(**keys, build=["sh", "-c", "VITE_API=$VITE_API npm run build"])) == []
+    assert refusals(Service(**keys)) == []

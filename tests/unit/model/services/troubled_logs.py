@@ -1,7 +1,5 @@
 """Replicas whose logs are cut, rotated, replaced and out of reach, as a seed decides."""
 
-from __future__ import annotations
-
 import codecs
 import random
 import re
@@ -92,7 +90,7 @@ class TroubledLogs:
             log.pipes[stream] = log.pipes[stream][cut:]
 
     def expect_stream(self, node_id: int, number: int) -> int:
-        raise Refused("its worker is older than 0.2.0: upgrade it", code="older_worker")
+        raise Refused("its worker does not support streams", code="older_worker")
 
     async def admin_request(self, request: dict[str, Any]) -> Any:
         return self.ask(request)

@@ -1,7 +1,5 @@
 """An empty mount point is not taken for the disk of the backups."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest
@@ -33,7 +31,7 @@ class Machine:
 def machine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Machine:
     monkeypatch.setattr(fstab, "FSTAB", tmp_path / "fstab")
     monkeypatch.setattr(fstab, "UNITS", tmp_path)
-    monkeypatch.setattr(fstab, "_MOUNTED", tmp_path / "mountinfo")
+    monkeypatch.setattr(fstab, "OWN_MOUNTS", tmp_path / "mountinfo")
     return Machine(tmp_path)
 
 

@@ -1,7 +1,5 @@
 """Rotating backups deletes nothing on a file system that is mounted inside a backup."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.data_set import data_set

@@ -1,7 +1,5 @@
 """What the schedule reports after a restart, and when its folder is missing or hangs."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 import time

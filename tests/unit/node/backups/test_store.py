@@ -1,7 +1,5 @@
 """A good backup is never lost to a bad one, and rotation deletes only what the server wrote."""
 
-from __future__ import annotations
-
 import hashlib
 import shutil
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The blocking API has every method of the asynchronous classes, with the same parameters."""
 
-from __future__ import annotations
-
 import inspect
 from typing import Any
 
@@ -10,8 +8,8 @@ import pytest
 import zlayer_native
 from zlayer_native import blocking
 
-#: The block of `blocking.Cluster.open` closes it; `opener` is filled in by the package itself.
-ONE_SIDED = {"close", "opener", "end"}
+#: `opener` is filled in by the package itself.
+ONE_SIDED = {"opener", "end"}
 
 
 def parameters(function: Any) -> list[tuple[str, Any, Any]]:
@@ -30,7 +28,26 @@ def methods(kind: type[Any]) -> dict[str, list[tuple[str, Any, Any]]]:
 
 
 @pytest.mark.parametrize(
-    "name", ["ClusterSecrets", "ClusterServices", "KV", "Cluster", "ClusterAccess"]
+    "name",
+    [
+        "ClusterSecrets",
+        "ClusterServices",
+        "KV",
+        "Cluster",
+        "ClusterAccess",
+        "Client",
+        "Lock",
+        "Leadership",
+    ],
 )
 def test_both_have_the_same_methods(name: str) -> None:
     assert methods(getattr(blocking, name)) == methods(getattr(zlayer_native, name))
+
+
+@pytest.mark.parametrize("name", ["Lock", "Leadership"])
+def test_locks_and_terms_have_the_same_attributes(name: str) -> None:
+    names = [
+        {one for one in dir(getattr(package, name)) if not one.startswith("_")}
+        for package in (blocking, zlayer_native)
+    ]
+    assert names[0] == names[1] >= {"fence", "held", "is_lost", "lost"}

@@ -1,16 +1,14 @@
 """With `cluster_id`, a daemon never founds a cluster or enrols anew."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.unit.node.worker.fakes import Issuer
 from zlayer_native import Cluster, IdentityError
+from zlayer_native.identity.authority import Authority
+from zlayer_native.identity.store import IdentityStore
 from zlayer_native.node.cluster.known_cluster import check_known_cluster
 from zlayer_native.node.config import Config
 from zlayer_native.node.daemon.worker_config import read_in_subprocess
-from zlayer_native.node.identity.authority import Authority
-from zlayer_native.node.identity.store import IdentityStore
 
 
 async def test_a_server_needs_the_ca_and_the_log_of_its_cluster(tmp_path):

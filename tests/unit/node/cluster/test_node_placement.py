@@ -1,7 +1,5 @@
 """Cordons, drains and labels of nodes, as a program asks for them."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from typing import Any
@@ -51,7 +49,7 @@ async def test_node_operations_propose_the_expected_commands(tmp_path: Path) -> 
     assert commands(core) == [
         {"type": "set_cordoned", "node_id": 7, "cordoned": True},
         {"type": "set_cordoned", "node_id": 7, "cordoned": False},
-        {"type": "set_draining", "node_id": 7, "draining": True},
+        {"type": "set_draining", "node_id": 7, "draining": True, "keep_serving": True},
         {
             "type": "set_draining",
             "node_id": 7,
@@ -76,7 +74,9 @@ async def test_a_drain_that_takes_too_long_goes_on(tmp_path: Path) -> None:
     with pytest.raises(DrainTimeout, match=r"node a was not drained .*: 2 replicas are") as late:
         await cluster(core, tmp_path).drain(1000, timeout=0.05)
     assert late.value.replicas == 2
-    assert commands(core) == [{"type": "set_draining", "node_id": 1000, "draining": True}]
+    assert commands(core) == [
+        {"type": "set_draining", "node_id": 1000, "draining": True, "keep_serving": True}
+    ]
 
 
 async def test_a_node_that_was_removed_is_not_waited_for(tmp_path: Path) -> None:

@@ -1,7 +1,5 @@
 """Reading a large fleet leaves the event loop to other tasks between its pages."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from pathlib import Path

@@ -1,7 +1,5 @@
 """What `Cluster.open` takes as a configuration."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The limit of open files at a server's start."""
 
-from __future__ import annotations
-
 import logging
 import resource
 

@@ -1,7 +1,5 @@
 """The certificate of a server's own session: renewed in time, whatever the clock does."""
 
-from __future__ import annotations
-
 import asyncio
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
@@ -11,8 +9,8 @@ import pytest
 
 from zlayer_native._bridge.session import Session
 from zlayer_native.errors import IdentityError
+from zlayer_native.identity.authority import Authority
 from zlayer_native.node.cluster import self_session
-from zlayer_native.node.identity.authority import Authority
 
 NOW = datetime(2027, 3, 4, tzinfo=UTC)
 

@@ -1,7 +1,5 @@
 """Documents that load, to be bent by the tests; and what a refused one says."""
 
-from __future__ import annotations
-
 import copy
 import json
 from collections.abc import Mapping

@@ -4,8 +4,6 @@ Run as a module with the files as arguments; prints one JSON object a file. A ch
 its high-water mark of memory is then that file's alone.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import resource

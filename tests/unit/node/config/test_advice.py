@@ -1,7 +1,5 @@
 """Warnings about valid settings that are likely to cause trouble later."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The addresses that a server announces for ports that listen on a wildcard."""
 
-from __future__ import annotations
-
 import platform
 
 import pytest

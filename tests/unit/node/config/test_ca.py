@@ -1,7 +1,5 @@
 """The `ca` block: validation of the passphrase source."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

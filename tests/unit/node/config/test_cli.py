@@ -1,7 +1,5 @@
 """`zlayerd config validate` and `config show`."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess
@@ -18,8 +16,8 @@ from typer.testing import CliRunner
 from tests.unit.node.config.documents import API_TOKEN, LEAST, SERVER, TOKEN, WORKER, bent
 from zlayer_native.cli.verbs.daemons.config import app
 from zlayer_native.errors import ConfigError
+from zlayer_native.identity.authority import Authority
 from zlayer_native.node.config import load_config
-from zlayer_native.node.identity.authority import Authority
 
 
 @pytest.fixture(autouse=True)

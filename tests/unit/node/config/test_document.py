@@ -1,7 +1,5 @@
 """The keys around `cluster`: name, data_dir, http, log."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from typing import Any
@@ -21,7 +19,7 @@ from zlayer_native.node.config import (
 )
 from zlayer_native.node.config.artifacts import ArtifactsConfig
 from zlayer_native.node.config.backups import BackupsConfig
-from zlayer_native.node.config.document import host_name
+from zlayer_native.node.config.host_name import host_name
 from zlayer_native.node.config.network import NetworkConfig
 from zlayer_native.system.files import data_dir
 
@@ -61,6 +59,7 @@ def test_every_key_has_a_default(monkeypatch: pytest.MonkeyPatch, tmp_path: Path
         "max_unpacked_files": 200_000,
         "cache_size": 5 << 30,
         "image_cache_size": 50 << 30,
+        "project_accounts": True,
         "kept_files_size": 50 << 30,
         "refuse": (),
         "network": NetworkConfig(range="10.199.0.0/16", port=3672, mtu=1420),

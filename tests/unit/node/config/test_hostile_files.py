@@ -1,7 +1,5 @@
 """S25, T37: hostile files get a named error, in about a second and 50 MiB, and nothing else."""
 
-from __future__ import annotations
-
 import os
 import socket
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Labels and names as machines have them, and what a number becomes in each format."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Defaults < implied < file < environment < flags, and where each value says it came from."""
 
-from __future__ import annotations
-
 import enum
 import json
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Levels of the log: one for all records, others for modules."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest
@@ -17,7 +15,7 @@ def test_a_level_and_modules() -> None:
     assert level.core_filter() == (
         "warn,openraft=off,zlayer_=warn,zlayer_raft=debug,zlayer_native::enroll=off"
     )
-    assert LogLevel.parse("zlayer_node=trace").base == "info"
+    assert LogLevel.parse("zlayer_net=trace").base == "info"
 
 
 @pytest.mark.parametrize(

@@ -1,7 +1,5 @@
 """The four modes: every field with its default, and every check."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

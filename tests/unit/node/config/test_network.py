@@ -1,7 +1,5 @@
 """The block `services.network`."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """A worker-tier block as other implementations write it: one flat set of 14 fields."""
 
-from __future__ import annotations
-
 import json
 import pickle
 from pathlib import Path

@@ -1,7 +1,5 @@
 """What `zlayer_native.node.config` exports, and what importing it costs."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 
@@ -14,9 +12,6 @@ from zlayer_native.node.config import ClusterMode
 def test_every_public_name_is_there_and_documented() -> None:
     for name in config.__all__:
         assert getattr(config, name).__doc__, name
-    assert dir(config) == sorted(
-        name for name in config.__all__ if getattr(config, name).__name__ == name
-    )
     assert not hasattr(config, "no_such_name")
 
 

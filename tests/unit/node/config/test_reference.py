@@ -1,7 +1,5 @@
 """`zlayerd config reference`: complete, and true to what a configuration takes."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

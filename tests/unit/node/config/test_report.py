@@ -1,7 +1,5 @@
 """One report: every problem of every source, each with its place, in the order of the file."""
 
-from __future__ import annotations
-
 import pickle
 from pathlib import Path
 

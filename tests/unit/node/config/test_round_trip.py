@@ -1,7 +1,5 @@
 """Any configuration: written as YAML, TOML or JSON, hashed, pickled, it stays equal to itself."""
 
-from __future__ import annotations
-
 import copy
 import json
 import pickle

@@ -1,7 +1,5 @@
 """A token or a key that was pasted into the wrong place is refused, and never repeated."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """What is read as which language, and that our readers agree with the standard ones."""
 
-from __future__ import annotations
-
 import datetime
 import json
 import math

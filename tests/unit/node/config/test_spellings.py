@@ -1,7 +1,5 @@
 """Configuration files as people type them."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

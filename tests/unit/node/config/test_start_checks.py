@@ -1,7 +1,5 @@
 """`zlayerd config validate` as a start would: files, modes, certificates, folders."""
 
-from __future__ import annotations
-
 import datetime
 import json
 import os
@@ -16,12 +14,12 @@ from typer.testing import CliRunner
 from tests.unit.node.config.documents import LEAST, RAFT, SERVER, STATIC, TOKEN, WORKER, bent
 from zlayer_native.cli.verbs.daemons.config import app
 from zlayer_native.errors import ConfigError
+from zlayer_native.identity import profiles
+from zlayer_native.identity.authority import Authority
+from zlayer_native.identity.keys import key_pem, new_key
+from zlayer_native.identity.passphrase import read_passphrase
+from zlayer_native.identity.server_certificates import ServerCertificates
 from zlayer_native.node.config import CaConfig
-from zlayer_native.node.identity import profiles
-from zlayer_native.node.identity.authority import Authority
-from zlayer_native.node.identity.keys import key_pem, new_key
-from zlayer_native.node.identity.passphrase import read_passphrase
-from zlayer_native.node.identity.server_certificates import ServerCertificates
 from zlayer_native.node.serving.http.tls_files import tls_context
 
 
@@ -192,13 +190,13 @@ def test_a_worker_s_token_is_read_unless_it_has_an_identity(tmp_path: Path) -> N
 
 
 def claims() -> Any:
-    from tests.unit.node.identity.token_claims import claims as made
+    from tests.unit.identity.token_claims import claims as made
 
     return made()
 
 
 def write_identity(folder: Path) -> None:
-    from zlayer_native.node.identity.store import Identity, IdentityStore
+    from zlayer_native.identity.store import Identity, IdentityStore
 
     authority = Authority.create(folder.parent / "other-ca")
     key = new_key()

@@ -1,7 +1,5 @@
 """Configurations of other programs: byte order marks, line ends, pipes, service variables."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

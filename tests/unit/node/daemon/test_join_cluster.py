@@ -1,7 +1,5 @@
 """Settings of a server that joins or has joined: each is used or refused."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any
@@ -9,7 +7,7 @@ from typing import Any
 import pytest
 
 from tests.unit.cli.running import Zlayerd
-from zlayer_native.node.enroll.joined_server import JoinedServer
+from zlayer_native.node.admission.joined_server import JoinedServer
 
 
 def peers(*ids: int) -> list[str]:
@@ -127,7 +125,7 @@ def test_a_joining_server_announces_an_api_that_others_can_reach(
     async def join_server(_servers: Any, _token: str, _folder: Path, place: Any, **_: Any) -> None:
         announced.append(place.api_addr)
 
-    monkeypatch.setattr("zlayer_native.node.enroll.join_server.join_server", join_server)
+    monkeypatch.setattr("zlayer_native.node.daemon.join_cluster.join_server", join_server)
     (tmp_path / "token").write_text("token\n")
     joining = ["--join", str(tmp_path / "token"), "--server", "10.0.1.1:3670"]
     alone("server", "--data-dir", str(tmp_path), *joining, *options)

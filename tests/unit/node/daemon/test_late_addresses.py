@@ -1,7 +1,5 @@
 """Listeners whose addresses can't be used at first."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import socket

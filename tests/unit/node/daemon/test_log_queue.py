@@ -1,7 +1,5 @@
 """Standard error that nobody reads blocks no writer."""
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The daemon's log: colours for people who want them, levels that change."""
 
-from __future__ import annotations
-
 import contextlib
 import io
 import logging

@@ -1,7 +1,5 @@
 """A server ends when one of its parts does."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 from types import SimpleNamespace

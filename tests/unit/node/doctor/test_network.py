@@ -1,7 +1,5 @@
 """What the doctor says of addresses and other servers. All connections go to loopback."""
 
-from __future__ import annotations
-
 import socket
 from typing import Any
 

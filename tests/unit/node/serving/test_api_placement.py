@@ -1,15 +1,13 @@
 """Where the HTTP API listens, and the certificate that the cluster's CA issues for it."""
 
-from __future__ import annotations
-
 import contextlib
 import ssl
 from datetime import UTC, datetime, timedelta
 
 import pytest
 
+from zlayer_native.identity.authority import Authority
 from zlayer_native.node.config import Config
-from zlayer_native.node.identity.authority import Authority
 from zlayer_native.node.serving.http import issued_tls
 from zlayer_native.node.serving.http.issued_tls import IssuedTls
 from zlayer_native.node.serving.http.placement import Placement

@@ -1,7 +1,5 @@
 """The certificates of all servers, as each shows its own to whoever connects."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import ssl
@@ -16,9 +14,9 @@ from tests.unit.addresses import NAME, bad_address, resolve_name
 from tests.unit.cli.certificates import self_signed
 from tests.unit.core_views import server_view
 from zlayer_native._bridge.server import Server
+from zlayer_native.identity.authority import Authority
+from zlayer_native.identity.server_certificates import ServerCertificates
 from zlayer_native.model.certificates import ShownCertificate
-from zlayer_native.node.identity.authority import Authority
-from zlayer_native.node.identity.server_certificates import ServerCertificates
 from zlayer_native.node.serving.certificates import shown_certificates
 from zlayer_native.node.serving.running_server import RunningServer
 
@@ -44,8 +42,7 @@ def server(authority: Authority, folder: Path, *members: dict[str, Any]) -> Runn
         mode="raft",
         node_id=1,
         core=core,
-        authority=authority,
-        certificates=own,
+        load_certificates=lambda: own,
         exits=contextlib.AsyncExitStack(),
     )
 

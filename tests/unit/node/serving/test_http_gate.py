@@ -1,7 +1,5 @@
 """Admission control on the HTTP port: which connections are accepted, and which are closed."""
 
-from __future__ import annotations
-
 import pytest
 
 from zlayer_native.node.serving.http import gate as http_gate

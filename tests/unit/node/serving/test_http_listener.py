@@ -1,7 +1,5 @@
 """The HTTP port on real sockets: floods, stalled readers, certificates, and its own end."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import resource

@@ -1,7 +1,5 @@
 """A server's warnings about its own cluster membership."""
 
-from __future__ import annotations
-
 import socket
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The notes on servers that `cluster.peers` lists, and that are not members."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from zlayer_native import RaftPeer

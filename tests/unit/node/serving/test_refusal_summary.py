@@ -1,7 +1,5 @@
 """Rejected requests are summarized in the log once a minute, if there were any."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

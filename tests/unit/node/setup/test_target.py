@@ -1,7 +1,5 @@
 """What a set-up makes of the units, files and folders that a machine has. No process is run."""
 
-from __future__ import annotations
-
 import json
 import os
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The temporary cluster of `dev` and `bench`: what a killed one leaves behind."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 import socket

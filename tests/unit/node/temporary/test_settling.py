@@ -1,16 +1,14 @@
 """A cluster has not settled while any one thing is missing, and the timeout names that thing."""
 
-from __future__ import annotations
-
+import json
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-import httpx
 import pytest
 
 from zlayer_native.errors import CoreError
-from zlayer_native.node.temporary.local_daemons import LocalServer, LocalWorker
+from zlayer_native.node.temporary.local_daemons import LocalServer, LocalWorker, RequestFailed
 from zlayer_native.node.temporary.settling import LEVEL_MAX, wait_leader, wait_settled
 
 
@@ -37,12 +35,10 @@ class Server(LocalServer):
             "/api/v1/cluster/nodes": {"items": [self.node]},
         }
 
-    def transport(self) -> httpx.BaseTransport:
-        def answer(request: httpx.Request) -> httpx.Response:
-            found = self.documents.get(request.url.path)
-            return httpx.Response(503 if found is None else 200, json=found)
-
-        return httpx.MockTransport(answer)
+    def send(self, method: str, path: str, **options: Any) -> bytes:
+        if path not in self.documents:
+            raise RequestFailed(f"{self.url}{path}: status 503")
+        return json.dumps(self.documents[path]).encode()
 
 
 @pytest.fixture

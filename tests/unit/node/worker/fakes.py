@@ -1,19 +1,17 @@
 """Fakes for tests of the worker: a clock, a session and a registrar."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
 
+from zlayer_native.enrollment.renewal import Timing
 from zlayer_native.errors import CoreStopped, ZLayerError
-from zlayer_native.node.identity.authority import Authority
-from zlayer_native.node.identity.keys import key_pem, new_key
-from zlayer_native.node.identity.profiles import new_serial, pem
-from zlayer_native.node.identity.store import Identity, IdentityStore
-from zlayer_native.node.worker.renewal import Timing
+from zlayer_native.identity.authority import Authority
+from zlayer_native.identity.keys import key_pem, new_key
+from zlayer_native.identity.profiles import new_serial, pem
+from zlayer_native.identity.store import Identity, IdentityStore
 
 START = datetime(2030, 1, 1, tzinfo=UTC)
 

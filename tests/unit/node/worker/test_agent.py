@@ -1,7 +1,5 @@
 """The agent with a fake session and a fake registrar."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import AsyncIterator
@@ -13,6 +11,9 @@ import pytest
 
 from tests.unit.node.worker.fakes import Clock, FakeRegistrar, FakeSession, Issuer
 from tests.unit.replicas.fake_session import replica
+from zlayer_native.enrollment.instance_lock import InstanceLock
+from zlayer_native.enrollment.renewal import Timing
+from zlayer_native.enrollment.token_source import TokenSource
 from zlayer_native.errors import (
     CoreError,
     CoreStopped,
@@ -22,12 +23,9 @@ from zlayer_native.errors import (
     WorkerRemoved,
     ZLayerError,
 )
-from zlayer_native.node.identity.store import Identity, IdentityStore
+from zlayer_native.identity.store import Identity, IdentityStore
 from zlayer_native.node.worker.agent import Agent, Settings
-from zlayer_native.node.worker.instance_lock import InstanceLock
-from zlayer_native.node.worker.renewal import Timing
 from zlayer_native.node.worker.state import Phase
-from zlayer_native.node.worker.token_source import TokenSource
 from zlayer_native.replicas.attached.assignment import Assignment
 from zlayer_native.replicas.settings import ServiceSettings
 

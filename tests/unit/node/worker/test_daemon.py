@@ -1,7 +1,5 @@
 """What `zlayerd worker` makes of its configuration."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """A daemon's log: one line for each record, structured, and without secrets."""
 
-from __future__ import annotations
-
 import json
 import logging
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """What a daemon tells systemd."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

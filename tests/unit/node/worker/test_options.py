@@ -1,7 +1,5 @@
 """Validation of the arguments of `Worker`."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

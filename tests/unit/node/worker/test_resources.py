@@ -1,7 +1,5 @@
 """Samples of the machine's use."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from pathlib import Path

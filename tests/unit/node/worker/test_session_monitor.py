@@ -1,7 +1,5 @@
 """Handling of a session's events."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from pathlib import Path

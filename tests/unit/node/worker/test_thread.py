@@ -1,7 +1,5 @@
 """The helper thread of a plain `Worker`."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator

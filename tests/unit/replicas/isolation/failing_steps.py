@@ -1,7 +1,5 @@
 """Runs a replica while one step of its isolation fails."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from tests.unit.replicas.isolation.node import Node

@@ -1,7 +1,5 @@
 """A worker's whole runner with a real guard and one service, and the cluster's part as a fake."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import itertools

@@ -4,8 +4,6 @@ A step is any function of `zlayer_native.replicas` that is called with the repli
 name or path of it. So a new one is tested without being listed anywhere.
 """
 
-from __future__ import annotations
-
 import asyncio
 import functools
 import importlib

@@ -1,7 +1,5 @@
 """Bounds, claims and deadlines of blocking calls."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 import threading

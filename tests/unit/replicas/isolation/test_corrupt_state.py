@@ -1,7 +1,5 @@
 """A worker starts again, and finds junk in each file that it has written for its replicas."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Each step of a replica's life raises an unexpected error, or hangs. No other replica notices."""
 
-from __future__ import annotations
-
 import os
 import shutil
 from pathlib import Path
@@ -27,6 +25,7 @@ def kinds(folder: Path) -> list[dict[str, Any]]:
         service | {"workdir": str(folder), "project": "lab"},
         service | {"files": {"a": {"secret": "a"}}, "allow": ["nodes:read"]},
         {"script": "echo x >left", "job": {}},
+        {"script": "echo x >left", "job": {"count": 2}},
         {"script": "echo x >out", "job": {"outputs": ["out"], "checkpoint": ["state"]}},
         {"script": "echo x >left", "job": {}, "artifact": ARTIFACT},
         *[service | {"sandbox": True}] * bool(os.geteuid() == 0 and shutil.which("crun")),

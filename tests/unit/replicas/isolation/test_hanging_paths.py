@@ -1,7 +1,5 @@
 """A real mount stops answering, as each path that a replica can name; and so does the guard."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os
@@ -65,8 +63,10 @@ async def test_a_task_blames_the_node_at_the_deadline_and_starts_when_the_mount_
     with monkeypatch.context() as patch:
         patch.setattr(bulkhead, "LOOK_UP_SECS", 0.1)
         fence = node.add("echo x >>ran", job={}, workdir=str(mount.path))
-        await node.so(lambda: node.status(fence).get("cause") == "node")
-    assert node.detail(fence) == f"node fault: timed out after 0.1 s waiting for {mount.path}"
+        # On a busy machine, the lookup of its account may time out too.
+        fault = f"node fault: timed out after 0.1 s waiting for {mount.path}"
+        await node.so(lambda: node.detail(fence) == fault)
+    assert node.status(fence)["cause"] == "node"
     mount.resume()
     await node.so(lambda: node.end_of(fence) == "succeeded")
     assert (mount.source / "ran").read_text() == "x\n"

@@ -1,7 +1,5 @@
 """Each kind of folder that a worker cleans up, with a data set mounted in it."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from pathlib import Path
@@ -15,11 +13,14 @@ from zlayer_native.replicas import deferred_deletions
 from zlayer_native.replicas.guarded import leftovers
 from zlayer_native.replicas.preparing import collector
 from zlayer_native.replicas.private_folders import PrivateFolders
+from zlayer_native.replicas.written import copies
 
 #: A shell's word for each folder of a replica, and the keys that give the replica such a folder.
 FOLDERS: dict[str, tuple[str, dict[str, Any]]] = {
     "a task's TMPDIR": ("$TMPDIR", {"job": {}}),
-    "a job's slot": ("$PWD", {"job": {}}),
+    "a job's slot": ("$REPLICA_DIR", {"job": {}}),
+    "a task's folder": ("$PWD", {"job": {}}),
+    "the folder of several tasks": ("$PWD", {"job": {"count": 2}}),
     "a task with outputs": ("$PWD", {"job": {"outputs": ["text"]}}),
     "a task's copy of its artifact": ("$PWD", {"job": {}, "artifact": ARTIFACT}),
     "a service's copy of its artifact": ("$PWD", {"artifact": ARTIFACT}),
@@ -31,6 +32,7 @@ def _quick_retries(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(deferred_deletions, "_RETRY_SECS", 0.05)
     monkeypatch.setattr(leftovers, "_PERIOD_SECS_MIN", 0.05)
     monkeypatch.setattr(collector, "_DELAY_SECS", 0.05)
+    monkeypatch.setattr(copies, "_CACHES_KEPT_SECS", 0)
 
 
 @pytest.fixture
@@ -83,7 +85,7 @@ async def test_a_deferred_deletion_outlasts_the_daemon(node: Node, data: DataSet
 
 
 async def test_a_slot_that_a_service_has_taken_over_stays(node: Node, data: DataSet) -> None:
-    fence, folder = await start_and_find(node, "$PWD", {"job": {}, "name": "shared"})
+    fence, folder = await start_and_find(node, "$REPLICA_DIR", {"job": {}, "name": "shared"})
     data.mount(folder / "in")
     await node.cancel(fence)
     await node.so(lambda: deferred(node))

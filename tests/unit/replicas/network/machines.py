@@ -1,7 +1,5 @@
 """Machines as namespaces on one link, each with a real hub. Sockets stand for replicas."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import select

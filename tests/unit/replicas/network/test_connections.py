@@ -1,7 +1,5 @@
 """What becomes of open connections when the map changes."""
 
-from __future__ import annotations
-
 import socket
 import time
 from concurrent.futures import ThreadPoolExecutor

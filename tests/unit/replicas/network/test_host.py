@@ -1,7 +1,5 @@
 """A hub beside the host's own firewalls, guests, links and tracked flows."""
 
-from __future__ import annotations
-
 import json
 import select
 import shutil

@@ -1,7 +1,5 @@
 """What the kernel lets through, once a hub has applied a map."""
 
-from __future__ import annotations
-
 import itertools
 import socket
 import struct

@@ -1,7 +1,5 @@
 """The names and the resolvers that a replica in a network gets."""
 
-from __future__ import annotations
-
 import os
 from types import SimpleNamespace
 

@@ -1,7 +1,5 @@
 """The runner's side of private networks, with a map that the test hands out."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import time

@@ -1,7 +1,5 @@
 """A node's report on its tunnels, and its choice of targets."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from unittest.mock import Mock

@@ -1,7 +1,5 @@
 """What a replica's DNS queries get. The node's name servers are sockets of the test."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import random

@@ -52,7 +52,7 @@ class Worker:
     def filled(self, text):
         return text.replace("@URL", self.index.url).replace("@HOST", self.index.host)
 
-    def prepare(self, requirements, *, exact=True, **keys):
+    def prepare(self, requirements, *, exact=True, strict=True, **keys):
         """Return what the guard would run a replica with."""
         packed = io.BytesIO()
         with tarfile.open(fileobj=packed, mode="w") as archive:
@@ -61,7 +61,7 @@ class Worker:
         sha256 = hashlib.sha256(self._packed).hexdigest()
         keys["artifact"] = {"sha256": sha256, "size": len(self._packed), "name": "folder.tar"}
         one = replica(next(self._fences), exec=["true"], requirements=requirements, **keys)
-        one["spec"] |= {"exact_requirements": True} if exact else {}
+        one["spec"] |= {"exact_requirements": True, "strict": strict} if exact else {}
         progress = Progress(asyncio.Event(), self._write_log)
         self.added = asyncio.run(
             self._programs.for_replica(one, account_of(keys.get("user")), progress)

@@ -43,7 +43,7 @@ def test_only_a_synced_entry_outlives_a_restart_of_the_machine(cache, tmp_path, 
     cache.mark_synced(cache.unsynced())
     add(cache, "b")
     assert kept(Cache(tmp_path / "guard/work/cache", 100)) == "ab"
-    monkeypatch.setattr(module, "_boot_id", lambda: "next")
+    monkeypatch.setattr(module, "boot_key", lambda: "next")
     assert kept(Cache(tmp_path / "guard/work/cache", 100)) == "a"
 
 

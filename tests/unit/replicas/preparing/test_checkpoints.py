@@ -1,7 +1,5 @@
 """A checkpoint on its way out of one task's folder, and into the next one's."""
 
-from __future__ import annotations
-
 import errno
 import stat
 from pathlib import Path

@@ -63,10 +63,14 @@ def test_the_interpreter_is_chosen_without_a_project(worker, files, keys, versio
         ("pyproject.toml", "[project]\nrequires-python = '>=3.99'"),
     ],
 )
-def test_a_file_that_asks_for_a_missing_version_is_a_warning(worker, requirements, name, text):
+def test_a_missing_version_fails_but_a_stored_service_keeps_running(
+    worker, requirements, name, text
+):
     worker.write({"api/requirements.txt": "aa", name: text})
+    cause, reason = worker.failure(requirements)
+    assert (cause, f"{name} asks for Python" in reason) == ("unsupported", True), reason
     for _ in range(2):  # The second replica finds the environment in the cache.
-        [warning] = worker.prepare(requirements).warnings
+        [warning] = worker.prepare(requirements, strict=False).warnings
         assert warning.startswith(f"{name} asks for Python ")
         assert "3.99" in warning
     assert worker.run("python", "-c", "import aa, sys; print(sys.version)").startswith(OWN)
@@ -74,12 +78,13 @@ def test_a_file_that_asks_for_a_missing_version_is_a_warning(worker, requirement
 
 def test_a_failure_names_the_version_that_the_node_lacks(worker):
     worker.write({"requirements.txt": "unknown", ".python-version": "3.99"})
-    assert worker.failure("requirements.txt")[1].startswith(".python-version asks for Python 3.99")
+    _, reason = worker.failure("requirements.txt", strict=False)
+    assert reason.startswith(".python-version asks for Python 3.99")
 
 
 @pytest.mark.parametrize("requirements", [None, ["aa"], "pyproject.toml"])
-def test_only_the_key_refuses(worker, requirements):
-    worker.write(project("aa"))
+def test_the_key_overrides_the_files(worker, requirements):
+    worker.write({**project("aa"), ".python-version": "3.98"})
     cause, text = worker.failure(requirements, python_version="3.99")
     assert (cause, "`python_version` asks for Python 3.99" in text) == ("unsupported", True), text
     assert version_of(worker.prepare(requirements, python_version=OWN)).startswith(OWN)

@@ -16,7 +16,7 @@ LAYOUTS = {
     "includes": ({"r.txt": "-r d/a.txt", "d/a.txt": "web\n-c c.txt", "d/c.txt": "aa<2"}, {}),
     "own index": ({"r.txt": "--index-url @URL/older\naa", CONF: EXTRA}, {}),
     "extra index of the worker": ({"r.txt": "aa==2\nbb\ncc", CONF: EXTRA}, {}),
-    "extra index of the file": ({"r.txt": "--extra-index-url @URL/older\naa"}, {}),
+    "extra index of the file": ({"r.txt": "--extra-index-url @URL/older\naa<1"}, {}),
     "no index": ({"r.txt": "aa", CONF: f"{MAIN}[install]\nno-index = yes\nfind-links = w"}, {}),
     "variables": (
         {"r.txt": "aa\nbb==${WANTED}", "c.txt": "aa<2", CONF: "[global]\nindex-url = @URL/500"},

@@ -113,7 +113,7 @@ def test_a_python_that_is_too_old_is_a_lack_of_the_node(worker):
 
 
 @pytest.mark.parametrize("has_shim", [False, True])
-def test_a_pinned_python_that_the_node_lacks_is_a_warning(worker, has_shim, tmp_path, monkeypatch):
+def test_a_pinned_python_that_the_node_lacks_is_a_failure(worker, has_shim, tmp_path, monkeypatch):
     if has_shim:  # As pyenv's.
         (shim := tmp_path / "shims" / "python").parent.mkdir()
         shim.write_text(
@@ -123,8 +123,7 @@ def test_a_pinned_python_that_the_node_lacks_is_a_warning(worker, has_shim, tmp_
         monkeypatch.setenv("PATH", f"{shim.parent}:{os.environ['PATH']}")
     worker.write({**project("aa"), ".python-version": "3.99\n"})
     lock(worker)
-    [warning] = worker.prepare("pyproject.toml").warnings
-    assert ".python-version asks for Python 3.99" in warning
+    assert ".python-version asks for Python 3.99" in worker.failure("pyproject.toml")[1]
 
 
 def test_only_the_project_itself_may_fail_to_build(worker):

@@ -5,7 +5,8 @@ import pytest
 from zlayer_native.errors import ConfigError
 from zlayer_native.model.services import Service, to_spec
 from zlayer_native.model.services.spec import normalized
-from zlayer_native.replicas.preparing import compat, index_settings
+from zlayer_native.replicas.preparing import index_settings, inexact_requirements
+from zlayer_native.replicas.preparing.default_python import Python
 from zlayer_native.replicas.preparing.environments import Wanted
 from zlayer_native.replicas.preparing.failure import Failure
 from zlayer_native.replicas.preparing.index_settings import IndexSettings
@@ -44,7 +45,9 @@ def test_bad_requirements_are_refused(declared, why):
 
 def wanted(tree, file, sha256="a", *, exact=True):
     spec = {"artifact": {**ARTIFACT, "sha256": sha256}, "requirements": {"file": file}, "env": {}}
-    return Wanted({**spec, "exact_requirements": exact}, tree, None)
+    return Wanted(
+        {**spec, "exact_requirements": exact}, tree, None, Python("/usr/bin/python3", "3.11")
+    )
 
 
 ALL = {"main.py", "base.txt", "more/pins.txt", "wheels/b.whl"}
@@ -87,7 +90,7 @@ def test_a_version_from_before_the_upgrade_finds_its_environment(tmp_path):
     keys = []
     for file in ("pyproject.toml", "r.txt"):
         spec = {"artifact": ARTIFACT, "requirements": {"file": file}}
-        keys.append(compat.key_of(spec, Recipe(spec, tmp_path), ["python", "3", 0]))
+        keys.append(inexact_requirements.key_of(spec, Recipe(spec, tmp_path), ["python", "3", 0]))
     # As a44bb0f0 computes them.
     assert keys == ["d3a5877d8c21c2cdfe60a96cd074376b", "40bd1eb70941448acbedc42c47d39873"]
 

@@ -1,7 +1,5 @@
 """Malicious tar archives, and packing folders with unusual or changing contents."""
 
-from __future__ import annotations
-
 import glob
 import io
 import os

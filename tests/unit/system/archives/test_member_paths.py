@@ -1,7 +1,5 @@
 """The path checks that all unpackers share."""
 
-from __future__ import annotations
-
 import pytest
 
 from zlayer_native.system.archives.member_paths import follow_link, safe_parts

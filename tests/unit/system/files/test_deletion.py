@@ -1,7 +1,5 @@
 """Deleting a tree, and changing its owner, never cross a mount point."""
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A `Folder` follows no link, with `openat2` and without it."""
 
-from __future__ import annotations
-
 import os
 import stat
 from collections.abc import Callable, Iterator

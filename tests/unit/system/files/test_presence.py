@@ -1,7 +1,5 @@
 """An error is never mistaken for an absent file, in the code that keeps users' data."""
 
-from __future__ import annotations
-
 import ast
 import errno
 import os
@@ -12,8 +10,8 @@ import pytest
 from tests.builds import ROOT
 from zlayer_native.cli.verbs.raft import backup_artifacts
 from zlayer_native.errors import IdentityError
-from zlayer_native.node.identity.authority_files import has_authority
-from zlayer_native.node.identity.store import IdentityStore
+from zlayer_native.identity.authority_files import has_authority
+from zlayer_native.identity.store import IdentityStore
 from zlayer_native.node.serving.admin_token import api_tokens
 from zlayer_native.replicas.storage import volume_store
 from zlayer_native.system.files import presence, private_files

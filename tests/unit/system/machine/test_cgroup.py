@@ -1,13 +1,11 @@
 """Limits of cgroups, of both versions, as containers see them."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from pathlib import Path
 
 import pytest
 
-from zlayer_native.node.enroll import profile as machine
+from zlayer_native.enrollment import profile as machine
 from zlayer_native.system.machine import cgroup
 
 

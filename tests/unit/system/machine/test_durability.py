@@ -1,7 +1,5 @@
 """Detection of folders on file systems that do not persist."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """GPUs of a machine, with a `pynvml` that answers as the real one."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from pathlib import Path
@@ -9,7 +7,7 @@ from pathlib import Path
 import psutil
 import pytest
 
-from zlayer_native.node.enroll.profile import inventory
+from zlayer_native.enrollment.profile import inventory
 from zlayer_native.system.machine.gpus import find_gpus
 
 #: Functions, constants and classes of errors as in nvidia-ml-py 13.
@@ -96,7 +94,7 @@ async def test_a_lost_gpu_does_not_take_the_others_along(
     install: Install, caplog: pytest.LogCaptureFixture
 ):
     install('GPUS = ["lost", "GPU-77"]')
-    assert await find_gpus() == {"GPU-77": 1}
+    assert await find_gpus() == {"GPU-77": None}, "CUDA may count it as GPU 0"
     assert "GPU 0: GPU is lost" in caplog.text
 
 

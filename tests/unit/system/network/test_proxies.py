@@ -1,7 +1,5 @@
 """Which proxy the environment names, with `no_proxy` as companies write it."""
 
-from __future__ import annotations
-
 import pytest
 
 from zlayer_native.system.network.proxies import find_proxy

@@ -1,7 +1,5 @@
 """The garbage collector rests during a start, and works afterwards."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

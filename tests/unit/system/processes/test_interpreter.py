@@ -1,7 +1,5 @@
 """The interpreter of helper processes, in programs that are not `python`."""
 
-from __future__ import annotations
-
 import multiprocessing.spawn
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Skipping and deferring the imports that a library does not need."""
 
-from __future__ import annotations
-
 import importlib
 import sys
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Input that is endless or huge is refused without being read to its end."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 
@@ -25,8 +23,8 @@ def huge(tmp_path: Path) -> Path:
 
 def test_a_value_has_a_limit_by_every_way_in(zlayerd: Zlayerd, huge: Path) -> None:
     for source in ([], ["-"], ["-f", "-"], ["-f", huge], ["-f", ENDLESS]):
-        done = zlayerd("kv", "put", "key", *source, stdin="x" * 65537, code=1)
-        assert "larger than the limit of 65,536 bytes" in done.err
+        done = zlayerd("kv", "put", "key", *source, stdin="x" * 524_289, code=1)
+        assert "larger than the limit of 524,288 bytes" in done.err
 
 
 def test_another_kind_of_file_is_refused_as_a_backup(alone: Zlayerd, huge: Path) -> None:

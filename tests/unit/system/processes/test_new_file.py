@@ -1,7 +1,5 @@
 """A download becomes a file whole, private and new, also in a folder that others can write to."""
 
-from __future__ import annotations
-
 import errno
 import os
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A cluster and its machines in memory, with a clock that only moves when the command sleeps."""
 
-from __future__ import annotations
-
 import json
 import platform
 import zipfile
@@ -15,21 +13,31 @@ from zlayer_native.cli.verbs.upgrade.machines import (
     Findings,
     MachineFailed,
     MachineUnavailable,
+    PythonMissing,
     UnitState,
 )
 from zlayer_native.errors import ApiError, Unreachable
 from zlayer_native.model.backup_frame import MAGIC, _crc32c
 from zlayer_native.model.generated.admin import BackupHeader
 
-OLD, NEW = "0.4.0", "0.5.0"
-_LEVELS = {OLD: 7, NEW: 8}
+OLD, NEW = "0.6.0", "0.7.0"
+_LEVELS = {"0.5.0": 8, OLD: 9, NEW: 10}
 
 
-def make_wheel(folder: Path, version: str, processor: str = platform.machine()) -> Path:
-    file = folder / f"zlayer_native-{version}-cp311-abi3-linux_{processor}.whl"
+def make_wheel(
+    folder: Path, version: str, processor: str = platform.machine(), python: int = 11
+) -> Path:
+    file = folder / f"zlayer_native-{version}-cp3{python}-abi3-linux_{processor}.whl"
     with zipfile.ZipFile(file, "w") as archive:
         archive.writestr("zlayer_native/__init__.py", f"version = {version!r}")
         archive.writestr("zlayer_native/_bin/zlayer-guard", "the guard")
+        archive.writestr("zlayer_native/cli/verbs/upgrade/scripts/probe.py", "")
+        archive.writestr(
+            f"zlayer_native-{version}.dist-info/METADATA",
+            f"Requires-Python: >=3.{python}\nRequires-Dist: typer>=1\nRequires-Dist: PyYAML<7\n"
+            "Requires-Dist: nvidia-ml-py>=13 ; extra == 'gpu'\n"
+            "Requires-Dist: dask ; extra == 'dask'\n",
+        )
     return file
 
 
@@ -52,6 +60,7 @@ class Host:
     starts: int = 0
     can_start_replicas: bool = True
     is_cordoned: bool = False
+    has_new_python: bool = True
 
 
 @dataclass
@@ -75,6 +84,8 @@ class Service:
     pending: int = 0
     message: str | None = None
     former: list[dict[str, Any]] = field(default_factory=list)
+    #: Further keys of its declaration.
+    keys: dict[str, Any] = field(default_factory=dict)
 
     def document(self, name: str) -> dict[str, Any]:
         ready = sum(replica.state == "healthy" for replica in self.replicas)
@@ -87,6 +98,7 @@ class Service:
         }
         replicas = [replica.document(name) for replica in self.replicas]
         fixed = {"name": name, "kind": "service", "intent": "run"}
+        fixed |= {"spec": {"name": name, "exec": ["run"], **self.keys}}
         return vars(self) | fixed | {"wanted": wanted, "verdict": verdict, "replicas": replicas}
 
 
@@ -100,7 +112,7 @@ class FakeFleet:
         self.workers = [Host(1000 + number, f"w{number}") for number in range(1, workers + 1)]
         self.hosts = {host.name: host for host in self.servers + self.workers}
         self.leader, self._answering = self.servers[0], self.servers[:2][-1]
-        self.level, self.is_held, self.seconds = 7, False, 0.0
+        self.level, self.is_held, self.seconds = 9, False, 0.0
         self.alarms: list[str] = []
         self.services = {"db": Service([Replica(host, host.id) for host in self.workers[:2]])}
         #: The holder of the upgrade's lock, and when its claim expires.
@@ -168,7 +180,7 @@ class FakeFleet:
         host = self._answering
         uptime = self.seconds - host.started_at - self.crashes(host) * host.crashes_after
         status = {"cluster_id": "c", "node_id": host.id, "uptime_ms": uptime * 1000}
-        return status | {"feature_level": levels}
+        return status | {"feature_level": levels, "version": host.running}
 
     def overview_cluster_health(self) -> dict[str, Any]:
         return {"alarms": self.alarms}
@@ -207,6 +219,12 @@ class FakeFleet:
         node |= {"cordoned": host.is_cordoned, "draining": False}
         node |= {"verdict": {"alarm": not host.is_up}}
         return node | {"connected": host.is_up, "profile": {"version": host.running}}
+
+    def projects_index(self) -> dict[str, Any]:
+        return {"items": [{"name": "default", "uid": 7}]}
+
+    def jobs_index(self, **_: object) -> dict[str, Any]:
+        return {"items": []}
 
     def services_index(self, **_: object) -> dict[str, Any]:
         return {"items": [self.services_show(name) for name in self.services]}
@@ -252,8 +270,10 @@ class FakeMachines:
     def _runs_wheel(self, host: Host) -> bool:
         return host.is_up and host.installed == host.running == self._version
 
-    def check(self, daemon: Daemon, _: str) -> Findings:
+    def check(self, daemon: Daemon, _: str, work: list[dict[str, Any]]) -> Findings:
         host = self._begin("check", daemon)
+        if self._version == NEW and not host.has_new_python:
+            raise PythonMissing(daemon, "python3.15 is not installed")
         return Findings(
             levels=[1, _LEVELS[self._version]],
             keeps_replicas=host.keeps_replicas,
@@ -261,6 +281,9 @@ class FakeMachines:
             runs_wheel=self._runs_wheel(host),
             is_stopped=host.is_stopped,
             restarts=self._fleet.crashes(host),
+            account_problems=[
+                f"{item['name']} loses {path}" for item in work for path in item["paths"]
+            ],
         )
 
     def install(self, daemon: Daemon) -> bool:

@@ -1,7 +1,5 @@
 """`zlayerd upgrade` stops when the wheel does damage, and only then."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Callable
@@ -213,7 +211,7 @@ def test_a_lapsed_claim_is_taken_again_before_the_next_restart(
     assert len(fleet.restarted()) == restarts
 
 
-def test_finish_names_what_is_wrong_and_asks_only_on_a_terminal(upgrade: Upgrade, fleet: FakeFleet):
+def test_finish_names_what_is_wrong_and_needs_a_confirmation(upgrade: Upgrade, fleet: FakeFleet):
     def joined(name: str) -> dict[str, object]:
         return {"kind": "joined", "node_id": fleet.hosts[name].id, "at_ms": fleet.seconds * 1000}
 
@@ -230,5 +228,21 @@ def test_finish_names_what_is_wrong_and_asks_only_on_a_terminal(upgrade: Upgrade
         "worker w2 (w2.test) has just restarted",
     ]
     assert fleet.is_held
-    assert "service db is degraded" in upgrade("--finish").err
+    assert "pass --yes" in upgrade("--finish", code=1).err
+    assert fleet.is_held
+    assert "service db is degraded" in upgrade("--finish", "--yes").err
     assert not fleet.is_held
+
+
+def test_broken_paths_and_refused_declarations_are_listed_before_any_change(
+    upgrade: Upgrade, fleet: FakeFleet
+):
+    env = {"DB_PASSWORD": "k3Jx9-made-up"}
+    fleet.services["db"].keys = {"volumes": {"data": {"host": "/srv/db"}}, "env": env}
+    path, refusal = re.findall("warning: (.*)", upgrade(NEW, answer="n", code=1).err)
+    assert path == "on worker w1 (w1.test) and 3 more, service db loses /srv/db"
+    assert refusal.startswith("service db keeps running, but its next apply is refused: env.DB_")
+    assert env["DB_PASSWORD"] not in refusal
+    assert fleet.changes == []
+    upgrade(NEW)
+    assert re.search("service db runs as uid 7 .* use /srv/db", upgrade("--finish").err)

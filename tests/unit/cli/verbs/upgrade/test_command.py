@@ -1,7 +1,6 @@
 """The plan of `zlayerd upgrade`, and what it does after each failure."""
 
-from __future__ import annotations
-
+import re
 import time
 import zipfile
 from pathlib import Path
@@ -30,8 +29,8 @@ def test_backup_and_hold_precede_followers_leader_and_workers(upgrade: Upgrade, 
         "backup, hold, install s3, restart s3, install s2, restart s2,"
         " install s1, transfer, restart s1, install w1, restart w1"
     )
-    assert (fleet.versions(), fleet.level) == ({NEW}, 7)
-    assert "[7/7] worker w4 (w4.test): runs 0.5.0" in done.out
+    assert (fleet.versions(), fleet.level) == ({NEW}, 9)
+    assert "[7/7] worker w4 (w4.test): runs 0.7.0" in done.out
     assert "warning: the cluster has an alarm: service web is down" in done.err
     assert "`zlayerd upgrade --finish`" in done.err
     fleet.hosts["s1"].is_reachable = False
@@ -46,9 +45,9 @@ def test_going_back_begins_with_the_workers_until_finish(upgrade: Upgrade, fleet
     assert "".join(name[0] for name in fleet.restarted()) == "wwwwsss"
     assert fleet.versions() == {OLD}
     upgrade(NEW)
-    assert "at feature level 8" in upgrade("--finish").out
+    assert "at feature level 10" in upgrade("--finish").out
     fleet.is_held = True
-    assert "can't go back to 0.4.0" in upgrade(OLD, code=1).err
+    assert "can't go back to 0.6.0" in upgrade(OLD, code=1).err
     assert fleet.changes == []
 
 
@@ -68,7 +67,7 @@ def test_an_interrupted_run_resumes_or_goes_back(
         name for name, host in fleet.hosts.items() if host.installed == host.running == version
     }
     upgrade(version)
-    assert (fleet.versions(), fleet.level) == ({version}, 7)
+    assert (fleet.versions(), fleet.level) == ({version}, 9)
     assert not finished & set(fleet.restarted())
 
 
@@ -105,6 +104,37 @@ def test_a_failed_check_changes_nothing(
 ):
     vars(fleet.hosts[name]).update(fault)
     assert message in upgrade(NEW, code=code).err
+    assert fleet.changes == []
+
+
+@pytest.mark.parametrize("name", ["s2", "s3", "w4"])
+def test_a_daemon_of_an_older_release_is_refused(upgrade: Upgrade, fleet: FakeFleet, name: str):
+    fleet.hosts[name].running = "0.5.0"
+    fleet.locks_acquire = None
+    error = upgrade(NEW, code=1).err
+    assert "runs 0.5.0" in error
+    assert "older-releases.md" in error
+    assert fleet.changes == []
+
+
+def test_a_level_that_is_held_below_that_of_the_last_release_is_refused(
+    upgrade: Upgrade, fleet: FakeFleet
+):
+    fleet.level, fleet.is_held = 8, True
+    error = upgrade(NEW, code=1).err
+    assert "at level 8" in error
+    assert "`zlayerd upgrade --finish`" in error
+    assert fleet.changes == []
+    upgrade("--finish")
+    upgrade(NEW)
+    assert fleet.versions() == {NEW}
+
+
+def test_every_machine_that_lacks_the_python_is_named_first(upgrade: Upgrade, fleet: FakeFleet):
+    for name in ("s1", "w2", "w4"):
+        fleet.hosts[name].has_new_python = False
+    error = upgrade(NEW, code=1).err
+    assert re.findall(r"(\w+) \S+: python3.15 is not installed", error) == ["s1", "w2", "w4"]
     assert fleet.changes == []
 
 
@@ -149,7 +179,7 @@ def test_a_worker_that_joins_meanwhile_is_not_taken_for_upgraded(
     upgrade: Upgrade, fleet: FakeFleet
 ):
     fleet.after_change = lambda change: change == "hold" and fleet.workers.append(Host(1005, "w5"))
-    assert "not complete: worker w5 (w5.test) runs 0.4.0" in upgrade(NEW, code=1).err
+    assert "not complete: worker w5 (w5.test) runs 0.6.0" in upgrade(NEW, code=1).err
 
 
 def test_an_abandoned_downgrade_leaves_no_old_wheel_behind(upgrade: Upgrade, fleet: FakeFleet):
@@ -178,7 +208,7 @@ def test_unavailable_workers_are_listed_and_can_follow_later(upgrade: Upgrade, f
     assert "except for 3 skipped workers" in done.out
     assert "skipped worker w2 (w2.test): the daemon is stopped" in done.err
     assert fleet.restarted()[3:] == ["w4"]
-    assert "w1 (w1.test) still runs 0.4.0" in upgrade("--finish").err
+    assert "w1 (w1.test) still runs 0.6.0" in upgrade("--finish").err
     off.is_reachable = True
     upgrade(NEW, code=3)
     assert fleet.changes == ["install w1", "restart w1"]
@@ -227,7 +257,7 @@ def test_bad_input_is_named(upgrade: Upgrade, fleet: FakeFleet, tmp_path: Path):
         ([flipped], 1, "wrong checksum"),
         ([client], 1, "only the client"),
         ([huge], 1, "at most 512 MiB"),
-        ([make_wheel(tmp_path, "0.3.0")], 1, "by hand"),
+        ([make_wheel(tmp_path, "0.5.0")], 1, "use the `zlayerd` of 0.6.0"),
         ([NEW, "--backup-dir", "nowhere"], 1, "nowhere: no such directory"),
         ([], 2, "name a wheel"),
         ([NEW, "--finish"], 2, "separate step"),
