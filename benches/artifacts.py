@@ -6,8 +6,6 @@ than 1.5 times as long, if a process grows by more than 64 MiB, or if a heartbea
 Needs nginx, curl, openssl and sha256sum, and disk space for the file times the workers, plus two.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import json

@@ -1,7 +1,5 @@
 """The figures of `docs/performance.md`, each with the project's target for it."""
 
-from __future__ import annotations
-
 from benches.figures import (
     Bar,
     beat_us,

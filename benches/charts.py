@@ -4,8 +4,6 @@ Text and colours follow the reader's light or dark scheme; a chart has a backgro
 that it can be read on any page.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass

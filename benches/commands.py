@@ -5,8 +5,6 @@ the packages that are installed now. All commands take turns, in shuffled order.
 object.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import random

@@ -5,8 +5,6 @@ until the program has made a file. Prints one JSON object; the exit code is 1 if
 Needs root and `make test-programs-setup`.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

@@ -4,8 +4,6 @@ Each size runs in a new process. Growth in proportion gives a ratio of 10. The l
 temporary folder; choose the disk with `TMPDIR`.
 """
 
-from __future__ import annotations
-
 import contextlib
 import multiprocessing
 import os

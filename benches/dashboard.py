@@ -5,8 +5,6 @@ its own storage, so it has its own stream, as the tabs of different people have.
 node and a service change every second. The server's CPU time is read without tabs, and with them.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import itertools

@@ -5,8 +5,6 @@ fdatasync of a thread take 200 ms longer. Meanwhile eight clients write. The new
 ours, at its defaults. No election is needed: no server fails.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import json

@@ -3,8 +3,6 @@
 Each round starts a server and enrols workers of the load generator. Prints one JSON object.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import statistics

@@ -1,7 +1,5 @@
 """Bars for speed, and what the newest result file says of one."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass

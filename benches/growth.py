@@ -6,8 +6,6 @@ all points, and of each figure the slope on logarithmic scales: 0 does not grow,
 proportion. `docs/performance.md` shows them.
 """
 
-from __future__ import annotations
-
 import argparse
 import datetime
 import json

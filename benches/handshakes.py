@@ -5,8 +5,6 @@ done its share of the cryptography then, the client none. Prints one JSON object
 rounds without the clients and with them, in turn.
 """
 
-from __future__ import annotations
-
 import contextlib
 import datetime
 import json

@@ -4,8 +4,6 @@ One server, then three, each time with one worker that has enrolled with a token
 object, of which `repeated.py` makes a result file. Root alone may read the memory of a daemon.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

@@ -4,8 +4,6 @@ The last release runs this file too, so it uses only names that both have. None 
 under valgrind, rustix crashes when it looks for the vDSO to read the clock.
 """
 
-from __future__ import annotations
-
 import array
 import sys
 

@@ -4,8 +4,6 @@ Unlike times, the counts hardly depend on what else the machine does. The exit c
 grown by more than 10 %.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import re

@@ -1,7 +1,5 @@
 """The kernel's work for TCP keepalive probes, which is in no process's CPU time."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 import tempfile

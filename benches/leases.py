@@ -3,8 +3,6 @@
 Runs the criterion benchmark of the core (it needs cargo), then that of pytest-benchmark.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

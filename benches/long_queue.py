@@ -4,8 +4,6 @@ One server, and one worker that has room for one run. A submission is a whole re
 decision, and its commit. `first_submit` is one while the queue is short. Prints one JSON object.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import sys

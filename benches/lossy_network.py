@@ -5,8 +5,6 @@ host drops a share of the packets in each direction. Meanwhile each real worker 
 Prints one JSON object.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import random

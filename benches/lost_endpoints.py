@@ -5,8 +5,6 @@ the leader's stamp on the event that it is Suspect. A stream of endpoints is rea
 every 2 ms, both at the leader and at a follower.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import socket

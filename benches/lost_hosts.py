@@ -5,8 +5,6 @@ connection is reset. `leader_host_gone_s` is until a write that is sent later is
 others until the event that the worker is Suspect.
 """
 
-from __future__ import annotations
-
 import json
 import sys
 import tempfile

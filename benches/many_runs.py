@@ -9,8 +9,6 @@ With --keep, each run is removed once so many newer ones have begun. The server'
 runs is compared with that after a tenth of them, and the exit code is 1 if it is over 1.2 of that.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import json

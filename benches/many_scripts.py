@@ -5,8 +5,6 @@ of four sizes. Prints one JSON object; the exit code is 1 if the last tenth of t
 cost more than 1.3 times as much as the first.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import sys
@@ -19,11 +17,11 @@ sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 from zlayer_native._bridge import build
 from zlayer_native.client.http.client import Api
 from zlayer_native.client.http.target import Secret, parse_address
-from zlayer_native.client.slurm import arguments
-from zlayer_native.client.slurm.request import Caller, Request
-from zlayer_native.client.slurm.script import read_script
-from zlayer_native.client.slurm.submission import Submission
 from zlayer_native.node.temporary.local_cluster import LocalCluster
+from zlayer_native.slurm import arguments
+from zlayer_native.slurm.request import Caller, Request
+from zlayer_native.slurm.script import read_script
+from zlayer_native.slurm.submission import Submission
 
 RATIO_MAX = 1.3
 #: Submissions that are not measured: they start tasks, and the server imports modules for them.

@@ -12,8 +12,6 @@ All machines are network namespaces. Prints one JSON object of medians; the exit
 is missed. Needs root and `make test-programs-setup`.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import functools

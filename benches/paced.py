@@ -5,8 +5,6 @@ read over the same windows of time. The kernel's keepalive probes of both direct
 and with perf installed their cost is sampled afterwards.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import datetime

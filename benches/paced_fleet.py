@@ -4,8 +4,6 @@ Prints the server's process id once all workers are connected. When standard inp
 workers leave, and it prints what they saw as JSON.
 """
 
-from __future__ import annotations
-
 import contextlib
 import importlib
 import json

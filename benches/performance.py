@@ -4,8 +4,6 @@
 `<!-- results: NAME -->` and `<!-- end of NAME -->` is replaced by what the newest files say.
 """
 
-from __future__ import annotations
-
 import os
 import statistics
 import sys
@@ -30,6 +28,7 @@ from benches.figures import (  # noqa: E402
     memory_kib,
     paced_costs,
 )
+from benches.peers.redis_table import DEFAULT, SYNCED, redis_tables  # noqa: E402
 from benches.peers.turns import ratios, shown  # noqa: E402
 from benches.python_table import SOURCES, python_table  # noqa: E402
 from benches.result_files import (  # noqa: E402
@@ -77,6 +76,13 @@ Charts = dict[str, str]
 def summary(_: Charts) -> str:
     """Return the table of the main figures."""
     return "\n".join(_table(bar for bar in BARS if bar.is_main))
+
+
+def redis(_: Charts) -> str:
+    """Return the tables of a web application's calls, beside Redis."""
+    if (result := newest("beside-redis")) is None:
+        return _missing("make bench-redis")
+    return f"{redis_tables(result)}\n\n{_source(result)}"
 
 
 def python(_: Charts) -> str:
@@ -238,6 +244,7 @@ def headline(_: Charts) -> str:
     beats_ratio = statistics.median(beats_by(NEWEST)(beats))
     puts_ratio = statistics.median(client_commits_by(NEWEST_TLS, 64)(puts))
     rows = {
+        **_redis_rows(),
         "`get`, `put` and a lock from Python, one at a time": (
             f"{get:.1f}, {put:.1f} and {lock:.1f} times the rate of etcd 3.7's faster Python client"
         ),
@@ -253,6 +260,27 @@ def headline(_: Charts) -> str:
         ),
     }
     return "\n".join(["| | |", "|---|---|", *(f"| {a} | {b} |" for a, b in rows.items())])
+
+
+def _redis_rows() -> dict[str, str]:
+    """Return the README's rows on a guest beside Redis, if that was measured."""
+    if (result := newest("beside-redis")) is None:
+        return {}
+
+    def listed(redis: str, *operations: str) -> str:
+        calls = (result["calls"]["guest"][operation]["1 process"] for operation in operations)
+        *others, last = (f"{call['ratios'][redis]['median']:.1f}" for call in calls)
+        return f"{', '.join(others)} and {last}"
+
+    main = ("get", "put", "lock and unlock")
+    slowest = ("get 100 keys", "claim and complete an item")
+    return {
+        "`get`, `put` and a lock on a shared folder": (
+            f"{listed(SYNCED, *main)} times the rate of Redis that syncs each write, as we do;"
+            f" {listed(DEFAULT, *main)} with its defaults"
+        ),
+        "`get_many`, and a queue's claim": f"{listed(SYNCED, *slowest)} times Redis that syncs",
+    }
 
 
 def scale(_: Charts) -> str:
@@ -350,7 +378,7 @@ def _missing(how: str) -> str:
 #: What stands between the markers of each page.
 PAGES: dict[Path, Sequence[Callable[[Charts], str]]] = {
     Path("README.md"): [headline],
-    Path("docs/performance.md"): [summary, python, heartbeats, scale],
+    Path("docs/performance.md"): [summary, redis, python, heartbeats, scale],
     Path("benches/results/README.md"): [
         further,
         paced,

@@ -5,15 +5,11 @@ is SQLite with a sync for each write. The floors are a bare round trip to anothe
 sync. All callers take turns in each round; the result has medians and ranges, in microseconds.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import contextlib
 import itertools
-import socket
 import sqlite3
-import subprocess
 import sys
 import tempfile
 import time
@@ -25,11 +21,11 @@ from typing import Any
 sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 
 import zlayer_native as zl
+from benches.floors import time_floors
 from benches.peers.provenance import commit, require_optimised_core, write_result
 from benches.peers.turns import shown, spread
 from tests.cluster.support.servers import servers
 from zlayer_native import blocking
-from zlayer_native.bench.stats import fdatasync_us
 
 #: Seconds for each figure of a round.
 SECONDS = 0.4
@@ -46,13 +42,6 @@ BASELINES = {
     "blocking.Cluster": "SQLite",
     "mirror": "dict",
 }
-
-_ECHO = """
-import socket, sys
-with socket.create_connection(("127.0.0.1", int(sys.argv[1]))) as peer:
-    while request := peer.recv(4096):
-        peer.send(request)
-"""
 
 #: Microseconds by operation.
 Times = dict[str, float]
@@ -177,17 +166,6 @@ def time_sqlite(path: Path) -> Times:
         return {name: microseconds(call) for name, call in calls.items()}
 
 
-def time_floors(folder: Path) -> Times:
-    """Time a TCP round trip between two Python processes on loopback, and a sync."""
-    with (
-        socket.create_server(("127.0.0.1", 0)) as listener,
-        subprocess.Popen([sys.executable, "-c", _ECHO, str(listener.getsockname()[1])]),
-        listener.accept()[0] as peer,
-    ):
-        round_trip = microseconds(lambda: peer.send(VALUE) and peer.recv(4096))
-    return {"round trip": round_trip, "sync": fdatasync_us(folder, 200)["p50"]}
-
-
 def measure(folder: Path, rounds: int) -> list[dict[str, Times]]:
     """Return each round's times by caller."""
     (folder / "servers").mkdir()
@@ -212,7 +190,7 @@ def measure(folder: Path, rounds: int) -> list[dict[str, Times]]:
                 "mirror": time_mirror(config),
                 "dict": time_look_ups(STORED),
                 "SQLite": time_sqlite(folder / "values.db"),
-                "floors": time_floors(folder),
+                "floors": time_floors(folder, SECONDS),
             }
             for _ in range(rounds)
         ]

@@ -1,7 +1,5 @@
 """The table of a Python program's calls in `docs/performance.md`, from their result files."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import Any
 
@@ -26,7 +24,7 @@ def _rows(clients: Result, calls: Result, replicated: Result) -> Iterator[tuple[
         ratios = "; ".join(shown(row["ratio"], 1) for row in by_in_flight.values())
         yield f"`Client`: {name}, {in_flight} in flight", "rate of etcd's client", ratios
     ratios = "; ".join(shown(ratio, 1) for ratio in replicated["zlayer_by_pysyncobj"].values())
-    in_flight = " and ".join(replicated["zlayer_by_pysyncobj"])
+    in_flight = ", ".join(replicated["zlayer_by_pysyncobj"])
     yield f"a replicated object, {in_flight} in flight", "rate of PySyncObj", ratios
     for pair, by_name in calls["ratios"].items():
         caller, _, baseline = pair.partition(" over ")

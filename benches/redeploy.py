@@ -5,8 +5,6 @@ command until the program has imported its package. Prints one JSON object. The 
 the median is above one second. Needs no network: the package is a local wheel.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

@@ -1,7 +1,5 @@
 """Our own benchmarks, each run several times: a result file each in `benches/results/`."""
 
-from __future__ import annotations
-
 import argparse
 import datetime
 import json

@@ -1,12 +1,10 @@
 """Stored bytes, memory and the time to open a replicated object, as its commands add up.
 
-Measures after a tenth of the commands and after all, on three embedded servers. Each figure rises
-and falls between two snapshots, so it is the mean of many samples a few commands apart. The memory
+Measures after a tenth of the commands and after all, on three embedded servers. Each figure is
+the mean of many samples a few commands apart. The memory
 is that of the leader's process with its server; `python_blocks` counts only Python's objects.
 Exits with 1 if a figure has grown too much.
 """
-
-from __future__ import annotations
 
 import argparse
 import json
@@ -19,7 +17,7 @@ ROOT = Path(__file__).resolve().parents[1]
 sys.path.insert(0, str(ROOT))
 
 from benches.peers.provenance import commit, require_optimised_core, write_result  # noqa: E402
-from benches.peers.replicated_trio import ReplicatedServer, replicated_leader  # noqa: E402
+from benches.peers.replicated_trio import ReplicatedServer, replicated_servers  # noqa: E402
 
 GROWTH_MAX = 1.5
 VALUE_BYTES = 100
@@ -52,7 +50,8 @@ def main() -> int:
     if not args.trial:
         require_optimised_core()
     tenth = args.commands // 10
-    with tempfile.TemporaryDirectory() as folder, replicated_leader(Path(folder)) as leader:
+    with tempfile.TemporaryDirectory() as folder, replicated_servers(Path(folder)) as servers:
+        leader = servers[0]
         call(leader, tenth, 64)
         early = footprint(leader)
         call(leader, args.commands - tenth, 64)

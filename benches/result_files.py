@@ -1,7 +1,5 @@
 """Result files of `benches/results/`, read for the documentation."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Mapping

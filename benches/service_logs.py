@@ -5,8 +5,6 @@ command, its start included, writing to a file. Prints one JSON object. The exit
 is wrong or missing, or if the cluster recorded an event of the worker meanwhile.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import statistics

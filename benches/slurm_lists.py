@@ -5,8 +5,6 @@ commands. Prints one JSON object; the exit code is 1 if ten times the jobs take 
 as long, or if they add more than one request for each 200 jobs.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import io

@@ -3,8 +3,6 @@
 Prints one JSON object. The import is measured as the difference to a bare interpreter.
 """
 
-from __future__ import annotations
-
 import json
 import shutil
 import statistics

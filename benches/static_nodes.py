@@ -9,8 +9,6 @@ network namespace of its own:
 Prints one JSON object.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import contextlib
@@ -31,8 +29,8 @@ from pathlib import Path
 from typing import Any
 
 from zlayer_native import Cluster
+from zlayer_native.identity.authority import Authority
 from zlayer_native.node.config import Config
-from zlayer_native.node.identity.authority import Authority
 from zlayer_native.node.temporary.reserved_ports import ReservedPorts
 
 #: Numbers of nodes. One alone is what a node costs without the others.

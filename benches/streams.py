@@ -7,8 +7,6 @@ Times are those of whole commands, their start included. Needs openssh-server an
 Prints one JSON object. The exit code is 1 if data arrived damaged, or the worker became Suspect.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import contextlib
@@ -28,7 +26,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 from statistics import median
 from subprocess import DEVNULL, PIPE
-from typing import Any, TypeVar
+from typing import Any
 
 import psutil
 
@@ -40,15 +38,14 @@ from tests.harness import guards  # noqa: E402
 from tests.ports import free_port  # noqa: E402
 from zlayer_native import blocking  # noqa: E402
 from zlayer_native._bridge import build  # noqa: E402
-from zlayer_native.client.http.backend import HttpBackend  # noqa: E402
 from zlayer_native.client.http.connection import Remote  # noqa: E402
+from zlayer_native.client.http.http_backend import HttpBackend  # noqa: E402
 from zlayer_native.client.inside import targets  # noqa: E402
 from zlayer_native.client.inside.commands import Command, inputs_of  # noqa: E402
 from zlayer_native.node.temporary.local_cluster import LocalCluster  # noqa: E402
 from zlayer_native.node.temporary.settling import wait_leader, wait_settled  # noqa: E402
 from zlayer_native.system.processes.child_process import ZLAYERD, plain_environment  # noqa: E402
 
-T = TypeVar("T")
 Report = dict[str, Any]
 
 MIB = 1 << 20
@@ -186,7 +183,7 @@ class Bench:
                 file.writelines(os.urandom(MIB) for _ in range(mebibytes))
         return path
 
-    def in_turns(self, tools: Mapping[str, T], measure: Callable[[T], list[float]]) -> Report:
+    def in_turns[T](self, tools: Mapping[str, T], measure: Callable[[T], list[float]]) -> Report:
         """Measure each tool once in each round; return all figures of each."""
         figures: dict[str, list[float]] = {name: [] for name in tools}
         for _ in range(self.args.rounds):
@@ -293,7 +290,7 @@ class Bench:
         tar = f'tar -C "$0" -c . | "$@" "tar -C {far} -x && sync -f {far}"'
 
         def path() -> Path:
-            return Path(self.asked.client.get("/api/v1/volumes/db.0.data").json()["path"], "file")
+            return Path(self.cluster.get("/api/v1/volumes/db.0.data")["path"], "file")
 
         def once(name: str, source: Path, peaks: Report) -> list[float]:
             shutil.copyfile(source, path())
@@ -406,7 +403,7 @@ class Bench:
         times = max(1, round(self.args.seconds / USAGE_SECS / self.args.rounds))
 
         def ask() -> None:
-            used = self.library.usage("many")
+            used = self.library.top("many")
             self.is_whole &= sum(one.cpu is not None for one in used) == self.args.replicas
 
         def shares(step: Callable[[], None]) -> list[Any]:

@@ -3,8 +3,6 @@
 The echo is the least that any server over TCP can take. Needs a C compiler and liburing-dev.
 """
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """A throw-away CA, a server and a client certificate for the peers, as PEM files in a folder."""
 
-from __future__ import annotations
-
 import datetime
 import ipaddress
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Three servers, ours or etcd's, and the client programs that drive them from other processes."""
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import json
@@ -12,7 +10,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
 from pathlib import Path
 from types import TracebackType
-from typing import Any, Literal, Protocol, Self, TypeVar
+from typing import Any, Literal, Protocol, Self
 
 import httpx
 import psutil
@@ -33,10 +31,9 @@ IDENTITIES = 64
 
 #: The servers that a client is told of.
 At = Literal["leader", "follower", "all"]
-_Server = TypeVar("_Server")
 
 
-def _driven(all_servers: Sequence[_Server], leader: _Server, at: At) -> Sequence[_Server]:
+def _driven[Server](all_servers: Sequence[Server], leader: Server, at: At) -> Sequence[Server]:
     follower = [server for server in all_servers if server is not leader][:1]
     return {"leader": [leader], "follower": follower, "all": all_servers}[at]
 

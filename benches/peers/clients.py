@@ -6,8 +6,6 @@ each of them releases it at once. The result, in `benches/results/`, has the med
 the ratios within a round with their spread, the rounds, and by name the runs that failed.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import datetime

@@ -9,8 +9,6 @@ has the median of each figure, the ratios within a round with their spread, all 
 those that failed.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import datetime

@@ -1,7 +1,5 @@
 """Releases of etcd to compare with: the newest, which `etcd/go.mod` locks, and Debian's."""
 
-from __future__ import annotations
-
 import re
 import sys
 from pathlib import Path

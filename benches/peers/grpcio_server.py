@@ -4,8 +4,6 @@ Usage: grpcio_server.py CERT KEY CA
 Prints the port once it listens; ends when its standard input closes.
 """
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from collections.abc import AsyncIterator

@@ -9,8 +9,6 @@ HyperQueue has one server without a journal, and discards the tasks' output. The
 `benches/results/`.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import datetime

@@ -1,7 +1,5 @@
 """Holds of one lock by many clients: whether there was one holder at a time, in order, and gaps."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from itertools import pairwise

@@ -6,8 +6,6 @@ together must have been one after another, with fences that grow; the result has
 from one holder to the next. It is in `benches/results/`.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import datetime

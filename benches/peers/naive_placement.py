@@ -6,8 +6,6 @@ places the first `--replicas` of the 100,000 replicas of each shape of `zlayerd 
 which places all of them, on equal fleets; so the times are compared for each replica.
 """
 
-from __future__ import annotations
-
 import argparse
 import datetime
 import json

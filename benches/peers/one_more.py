@@ -5,8 +5,6 @@ mount and host name namespaces of their own, as root, and come from Debian's pac
 `slurmctld`, `slurmd`, `slurm-client` and `munge`. Each has one server, ours has three.
 """
 
-from __future__ import annotations
-
 import argparse
 import io
 import json

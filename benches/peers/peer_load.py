@@ -1,7 +1,5 @@
 """Loads on etcd and grpcio, run by the program in `benches/peer-load`."""
 
-from __future__ import annotations
-
 import functools
 import json
 import subprocess

@@ -5,8 +5,6 @@ its own. A round starts all of them, looks at the parent's memory, and stops all
 median of each figure, with the raw rounds beside it, in `benches/results/`.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import contextlib

@@ -1,7 +1,5 @@
 """Where the figures of a comparison come from: machine, commit, versions of other programs."""
 
-from __future__ import annotations
-
 import datetime
 import json
 import os

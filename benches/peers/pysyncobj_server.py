@@ -6,8 +6,6 @@ Settings: append period 5 ms, tick 2 ms, election timeout 150-300 ms, journal. O
 a server that has gone every 0.2 s, and no compaction takes place within a run.
 """
 
-from __future__ import annotations
-
 import json
 import sys
 import threading

@@ -4,41 +4,66 @@ Both stores have three servers on loopback, and the asyncio clients talk to the 
 mTLS, and etcd no TLS. A ratio is our rate over that of the faster etcd client in the same round.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import contextlib
+import json
 import random
+import subprocess
 import sys
 import tempfile
-import time
-from collections.abc import Awaitable, Callable
-from importlib.metadata import version
+from collections.abc import Awaitable, Callable, Iterator
+from functools import partial
+from importlib.metadata import distributions, version
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
+
+lazy import aetcd  # Only the group `bench` has it.
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[2]))
 
 import zlayer_native as zl
+from benches.peers import operation_rates
 from benches.peers.etcd_releases import releases
+from benches.peers.operation_rates import (
+    LISTED,
+    LISTING,
+    PREFIX,
+    VALUE,
+    Operation,
+    common_etcd_operations,
+    rate,
+)
 from benches.peers.provenance import commit, require_optimised_core, write_result
 from benches.peers.raft_etcd import EtcdTrio
 from benches.peers.turns import shown, spread
 from tests.cluster.support.servers import servers
 
-if TYPE_CHECKING:
-    import aetcd
-
-VALUE = bytes(100)
-PREFIX = "bench/list/"
-LISTED = [f"{PREFIX}{number:05}" for number in range(5_000)]
 UPDATE = "read, then write if unchanged"
 LOCK = "lock and unlock"
-LISTING = "list 5,000 keys"
+#: The environment of etcd-client-py, which `make bench-python` makes.
+ETCD_CLIENT_ENVIRONMENT = Path(__file__).resolve().parents[2] / "target" / "etcd-client"
 
-#: Takes the number of the task that calls it, which chooses the key or the lock.
-Operation = Callable[[int], Awaitable[object]]
+#: Takes the number in flight and the seconds, and returns the operations per second.
+Measure = Callable[[int, float], Awaitable[float]]
+
+
+def in_this_process(operations: dict[str, Operation]) -> dict[str, Measure]:
+    return {name: partial(rate, operation) for name, operation in operations.items()}
+
+
+@contextlib.contextmanager
+def etcd_client_py(etcd_address: str) -> Iterator[dict[str, Measure]]:
+    """Run etcd-client-py in a process of its own, which times its calls itself."""
+    command = [ETCD_CLIENT_ENVIRONMENT / "bin/python", "-P", operation_rates.__file__, etcd_address]
+    pipe = subprocess.PIPE
+    with subprocess.Popen(command, stdin=pipe, stdout=pipe, text=True) as process:
+
+        async def measure_there(name: str, in_flight: int, seconds: float) -> float:
+            print(json.dumps([name, in_flight, seconds]), file=process.stdin, flush=True)
+            return float(await asyncio.to_thread(process.stdout.readline))
+
+        yield {name: partial(measure_there, name) for name in ("put", "get", LISTING)}
 
 
 def our_operations(client: zl.Client) -> dict[str, Operation]:
@@ -65,17 +90,6 @@ def our_operations(client: zl.Client) -> dict[str, Operation]:
     }
 
 
-def common_etcd_operations(client: Any) -> dict[str, Operation]:
-    async def listing(_: int) -> None:
-        assert len(list(await client.get_prefix(PREFIX.encode()))) == len(LISTED)
-
-    return {
-        "put": lambda task: client.put(f"bench/key{task}".encode(), VALUE),
-        "get": lambda _: client.get(b"bench/key0"),
-        LISTING: listing,
-    }
-
-
 def aetcd_operations(client: aetcd.Client) -> dict[str, Operation]:
     async def update(task: int) -> None:
         key = f"bench/counter{task}".encode()
@@ -90,52 +104,36 @@ def aetcd_operations(client: aetcd.Client) -> dict[str, Operation]:
     return {**common_etcd_operations(client), UPDATE: update, LOCK: lock}
 
 
-async def rate(operation: Operation, in_flight: int, seconds: float) -> float:
-    """Return the operations per second of `in_flight` tasks that each repeat `operation`."""
-    count, began = 0, time.perf_counter()
-
-    async def repeat(task: int) -> None:
-        nonlocal count
-        while time.perf_counter() < began + seconds:
-            await operation(task)
-            count += 1
-
-    await asyncio.gather(*map(repeat, range(in_flight)))
-    return count / (time.perf_counter() - began)
-
-
 async def compare(
-    operations: dict[str, Operation], in_flight: int, args: argparse.Namespace
+    operations: dict[str, Measure], in_flight: int, args: argparse.Namespace
 ) -> dict[str, Any]:
     """Return the spread of each client's rate, and of the ratio."""
     rounds = []
     for _ in range(args.rounds):
         order = random.sample(list(operations), len(operations))
-        rates = {name: await rate(operations[name], in_flight, args.seconds) for name in order}
+        rates = {name: await operations[name](in_flight, args.seconds) for name in order}
         fastest = max(found for name, found in rates.items() if name != "zlayer")
         rounds.append({**rates, "ratio": rates["zlayer"] / fastest})
     return {name: spread(each[name] for each in rounds) for name in (*operations, "ratio")}
 
 
-async def measure(ours: zl.Client, etcd_address: str, args: argparse.Namespace) -> dict[str, Any]:
+async def measure(
+    ours: zl.Client, etcd_address: str, rust_client: dict[str, Measure], args: argparse.Namespace
+) -> dict[str, Any]:
     """Return the comparison of each operation, by its number in flight."""
-    import aetcd  # Only the group `bench` has these two.
-    import etcd_client
-
     host, port = etcd_address.split(":")
     async with (
         ours,
         aetcd.Client(host, int(port)) as python_client,
-        etcd_client.Client([f"http://{etcd_address}"]).connect() as rust_client,
     ):
         await ours.values.put_many(dict.fromkeys(LISTED, VALUE))
         for start in range(0, len(LISTED), 100):
             keys = LISTED[start : start + 100]
             await asyncio.gather(*(python_client.put(key.encode(), VALUE) for key in keys))
         clients = {
-            "zlayer": our_operations(ours),
-            "aetcd": aetcd_operations(python_client),
-            "etcd-client-py": common_etcd_operations(rust_client),
+            "zlayer": in_this_process(our_operations(ours)),
+            "aetcd": in_this_process(aetcd_operations(python_client)),
+            "etcd-client-py": rust_client,
         }
         results: dict[str, dict[int, Any]] = {}
         for name in clients["zlayer"]:
@@ -170,8 +168,12 @@ def main() -> None:
         client = zl.Client(
             servers=[ours.leader().workers], token_file=token, data_dir=client_folder
         )
-        results = asyncio.run(measure(client, etcd.wait_leader().address, args))
-    clients = {name: version(name) for name in ("aetcd", "etcd-client-py")}
+        address = etcd.wait_leader().address
+        rust_client = stack.enter_context(etcd_client_py(address))
+        results = asyncio.run(measure(client, address, rust_client, args))
+    packages = [*map(str, ETCD_CLIENT_ENVIRONMENT.glob("lib/python*/site-packages"))]
+    (installed,) = distributions(name="etcd-client-py", path=packages)
+    clients = {"aetcd": version("aetcd"), "etcd-client-py": installed.version}
     versions = {"commit": commit(), "etcd": etcd_name, **clients}
     write_result(
         "python-clients",

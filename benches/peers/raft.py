@@ -7,8 +7,6 @@ one write and one fdatasync. In further rounds the leader of each is killed, `--
 round, under a steady write load. How each is driven: benches/README.md.
 """
 
-from __future__ import annotations
-
 import argparse
 import datetime
 import json

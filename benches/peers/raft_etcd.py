@@ -5,8 +5,6 @@ given. Puts are sent by `benches/peer-load` (Rust, tonic) to the leader's client
 is without TLS in any case.
 """
 
-from __future__ import annotations
-
 import contextlib
 import resource
 import subprocess

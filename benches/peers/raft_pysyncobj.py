@@ -1,7 +1,5 @@
 """Three PySyncObj servers on loopback, each with the load inside: puts, and leader kills."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

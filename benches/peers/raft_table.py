@@ -1,7 +1,5 @@
 """Medians, ratios and the table of `raft.py`: no clock, no process."""
 
-from __future__ import annotations
-
 import statistics
 from collections.abc import Mapping, Sequence
 from typing import Any

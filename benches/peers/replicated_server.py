@@ -5,8 +5,6 @@ Usage: replicated_server.py CONFIG_FILE
 The object and the load are those of pysyncobj_server.py.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import json

@@ -1,7 +1,5 @@
 """Three embedded servers on loopback, each in a process with a copy of one replicated object."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import shutil
@@ -12,7 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from benches.peers.waiting import wait
-from zlayer_native.node.identity.authority import Authority
+from zlayer_native.identity.authority import Authority
 from zlayer_native.node.temporary.free_ports import free_ports
 
 
@@ -34,8 +32,8 @@ class ReplicatedServer:
 
 
 @contextlib.contextmanager
-def replicated_leader(folder: Path) -> Iterator[ReplicatedServer]:
-    """Start three servers and yield the leader. Afterwards, check that all copies are equal."""
+def replicated_servers(folder: Path) -> Iterator[list[ReplicatedServer]]:
+    """Start three servers and yield them, the leader first. Then check that all copies agree."""
     addresses = (f"127.0.0.1:{port}" for port in free_ports(6))
     peers = [
         {"id": node_id, "raft_addr": next(addresses), "api_addr": next(addresses)}
@@ -54,10 +52,11 @@ def replicated_leader(folder: Path) -> Iterator[ReplicatedServer]:
             servers.append(ReplicatedServer(config))
             exits.enter_context(servers[-1].process)
             exits.callback(servers[-1].process.kill)
-        yield wait(
+        leader = wait(
             lambda: next((each for each in servers if each.ask("status")["is_leader"]), None),
             "no server leads",
         )
+        yield sorted(servers, key=lambda server: server is not leader)
         first, *others = (server.ask("status")["values"] for server in servers)
         if not first or others != [first, first]:
             raise SystemExit("the copies differ")

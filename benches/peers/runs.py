@@ -9,8 +9,6 @@ its guide to high throughput that apply without accounting. Nomad runs `raw_exec
 and collects no garbage meanwhile. The result is in `benches/results/`.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import contextlib

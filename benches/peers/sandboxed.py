@@ -1,7 +1,5 @@
 """Other schedulers' daemons, in namespaces that reach nothing and end with the benchmark."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import subprocess

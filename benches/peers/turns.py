@@ -1,20 +1,16 @@
 """Runs of several stores in turns: repeats, failures by name, ratios within a round."""
 
-from __future__ import annotations
-
 import random
 import statistics
 import sys
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 #: A run that failed is done again, and named in the result.
 ATTEMPTS = 3
 
-T = TypeVar("T")
 
-
-def in_turns(
+def in_turns[T](
     runs: Mapping[str, Callable[[], T]], rounds: int, failed: list[str]
 ) -> dict[str, list[T | None]]:
     """Run each store once a round, in a shuffled order.
@@ -29,7 +25,7 @@ def in_turns(
     return results
 
 
-def attempt(what: str, failed: list[str], run: Callable[[], T]) -> T | None:
+def attempt[T](what: str, failed: list[str], run: Callable[[], T]) -> T | None:
     """Run until it succeeds, at most `ATTEMPTS` times; append the errors to `failed`."""
     for _ in range(ATTEMPTS):
         try:

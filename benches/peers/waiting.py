@@ -1,14 +1,9 @@
 """Waiting for other processes, and for quiet."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
-from typing import TypeVar
 
 import psutil
-
-T = TypeVar("T")
 
 WAIT_SECS = 60.0
 _POLL_SECS = 0.005
@@ -16,7 +11,7 @@ _POLL_SECS = 0.005
 _QUIET_SHARE = 0.1
 
 
-def wait(check: Callable[[], T | None], problem: str, within: float = WAIT_SECS) -> T:
+def wait[T](check: Callable[[], T | None], problem: str, within: float = WAIT_SECS) -> T:
     """Poll until `check` returns a true value; end the run with `problem` after a timeout."""
     deadline = time.monotonic() + within
     while not (value := check()):

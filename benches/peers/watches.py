@@ -7,8 +7,6 @@ plain gRPC connections, which is all that etcd's watchers have. Stores run in tu
 order; their figures are in `benches/results/`.
 """
 
-from __future__ import annotations
-
 import argparse
 import datetime
 import json

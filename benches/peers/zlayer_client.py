@@ -13,8 +13,6 @@ The client's identity is below the working directory; the first start redeems th
 storm has one of its own, as an identity has at most 256 connections to a server.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

@@ -1,7 +1,5 @@
 """Three servers and the workers of the load program, and the time limit of a whole run."""
 
-from __future__ import annotations
-
 import contextlib
 import time
 from collections.abc import Callable, Iterator, Sequence

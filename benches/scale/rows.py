@@ -1,7 +1,5 @@
 """The figures of a report beside their targets."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import Any, NamedTuple
 

@@ -7,8 +7,6 @@ dashboard watch at the leader and at a follower. The exit code is 1 if a target 
 time limit is reached.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import dataclasses

@@ -1,7 +1,5 @@
 """The steps of a run. Each adds its figures to the report, also if the time limit ends it."""
 
-from __future__ import annotations
-
 import contextlib
 import math
 import time

@@ -1,7 +1,5 @@
 """What watches a cluster in production: an ingress, Prometheus, a resolver and a dashboard."""
 
-from __future__ import annotations
-
 import contextlib
 import threading
 import time
