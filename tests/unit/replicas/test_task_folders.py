@@ -1,6 +1,7 @@
 """Each task starts in a clean folder, and what it leaves there is found under its own index."""
 
 import asyncio
+import errno
 import hashlib
 import io
 import sys
@@ -24,6 +25,7 @@ from zlayer_native.replicas.runner import ServiceRunner
 from zlayer_native.replicas.settings import CacheSettings
 from zlayer_native.replicas.storage.volumes import stored_volume
 from zlayer_native.replicas.supplying.preparer import Preparer
+from zlayer_native.replicas.written.moving import Transfer
 
 SHIPPED = {"config": "shipped", "data/deep/input": "shipped", "lib.py": ""}
 #: Appends a line that describes the folder to `$REPLICA_DIR/seen`.
@@ -126,24 +128,65 @@ async def test_only_the_bytecode_of_shipped_modules_stays(node: Node) -> None:
     assert node.seen() == ["", "lib"]
 
 
-@pytest.mark.parametrize(
+each_kind_of_folder = pytest.mark.parametrize(
     ("tasks", "keys"),
     [(3, {}), (1, {}), (1, {"outputs": ["config"]})],
     ids=["reused folder", "only task", "folder for each task"],
 )
+
+
+def run_with_kept_config(node: Node, script: str, tasks: int, keys: dict[str, Any]) -> Path:
+    """Run tasks that keep `config`, and return its path in the volume."""
+    node.run(script, tasks, keep=["config"], **keys)
+    replica: Any = node.assigned[FENCE]
+    replica["spec"]["job"]["count"] = tasks
+    name = replica["spec"]["keep"]["volume"]
+    replica["spec"]["volumes"] = {name: {}}
+    return stored_volume(replica, node.folder, name).path / "config"
+
+
+@each_kind_of_folder
 async def test_a_file_that_replaces_a_kept_link_reaches_the_volume(
     node: Node, tasks: int, keys: dict[str, Any], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(assisted_lanes, "store_files", AsyncMock(return_value={}))
     write = "{ cat config; printf $TASK_INDEX; } >new; touch -d 2001-01-01 new; mv new config"
-    node.run(write, tasks, keep=["config"], **keys)
-    replica: Any = node.assigned[FENCE]
-    replica["spec"]["job"]["count"] = tasks
-    name = replica["spec"]["keep"]["volume"]
-    replica["spec"]["volumes"] = {name: {}}
+    kept = run_with_kept_config(node, write, tasks, keys)
     assert await node.ended(*range(tasks)) == ["succeeded"] * tasks
-    kept = stored_volume(replica, node.folder, name).path / "config"
     assert kept.read_text() == "shipped012"[: len("shipped") + tasks]
+
+
+@each_kind_of_folder
+@pytest.mark.parametrize(
+    ("code", "reason"),
+    [
+        (errno.ENOSPC, "a kept file can't be moved into its volume: [Errno 28] failed"),
+        (errno.EISDIR, "the volume has no place for the kept file config"),
+    ],
+)
+async def test_a_task_fails_if_its_kept_file_cannot_be_moved(
+    node: Node, tasks, keys, code, reason, monkeypatch
+) -> None:
+    place = Transfer._place
+
+    def refuse_new_file(transfer, name):
+        with transfer._source.read(name) as file:
+            if file.read() == b"new":
+                raise OSError(code, "failed")
+        place(transfer, name)
+
+    monkeypatch.setattr(Transfer, "_place", refuse_new_file)
+    monkeypatch.setattr(assisted_lanes, "store_files", AsyncMock(return_value={}))
+    failing = tasks // 2
+    write = f"[ $TASK_INDEX != {failing} ] || {{ printf new >new; mv new config; }}"
+    kept = run_with_kept_config(node, write, tasks, keys)
+    expected = [{"no_output": reason} if task == failing else "succeeded" for task in range(tasks)]
+    assert await node.ended(*range(tasks)) == expected
+    assert kept.read_text() == "shipped"
+    assert await node.left(failing, "config") == "new"
+    await node.end()
+    node.begin()
+    assert await node.ended(*range(tasks)) == expected, "also after a restart of the worker"
 
 
 async def test_folders_stay_apart_across_a_restart_and_an_upgrade(node: Node) -> None:

@@ -423,7 +423,9 @@ class AttendedLanes:
             if outcome["end"] == "succeeded" and facts["outputs"]:
                 additions = {"end": {"no_output": text_of(error)[:200]}}
         if links := facts.get("kept"):
-            await take_replacements(self._kept.last_start_folder(facts["lane"]), links)
+            reason = await take_replacements(self._kept.last_start_folder(facts["lane"]), links)
+            if reason and outcome["end"] == "succeeded":
+                additions.setdefault("end", {"no_output": reason})
         stored = [*facts["outputs"]] if "output" in additions else []
         # A gang member's checkpoint is deleted from the servers if all members succeed.
         if "checkpoint" in additions and not facts.get("is_gang"):

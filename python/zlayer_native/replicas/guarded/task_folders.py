@@ -25,7 +25,12 @@ from zlayer_native.replicas import workdir
 from zlayer_native.replicas.additions import Origin
 from zlayer_native.replicas.assigned import name_of, own_account_of
 from zlayer_native.replicas.cause import Unsupported
-from zlayer_native.replicas.guarded.kept_links import KeptLinks, kept_links_of, take_replacements
+from zlayer_native.replicas.guarded.kept_links import (
+    KeptLinks,
+    kept_links_of,
+    take_replacements,
+    with_failures,
+)
 from zlayer_native.replicas.isolation.bulkhead import BULK_SECS, Bulkhead, activity
 from zlayer_native.replicas.isolation.faults import Faults, printable
 from zlayer_native.replicas.kept import snapshots
@@ -64,6 +69,8 @@ class _Facts(TypedDict):
     origin: str | None
     is_built: bool
     kept: NotRequired[KeptLinks]
+    #: The positions of the tasks whose kept files could not be moved, each with the reason.
+    unkept: NotRequired[list[tuple[int, str]]]
 
 
 @dataclass
@@ -150,11 +157,14 @@ class TaskFolders:
         }
         if origin and (links := kept_links_of(replica, self._folder)):
             facts["kept"] = links
-        self._files.mkdir(0o700, exist_ok=True)
-        replace_file(self._files / f"{fence}.folder", json.dumps(facts))
+        self._save(fence, facts)
         self._lanes[fence] = _Lane(facts, is_new=True)
         self._damaged.discard(fence)
         await self._kept.begin(replica, spec, None if is_reused else start)
+
+    def _save(self, fence: int, facts: _Facts) -> None:
+        self._files.mkdir(0o700, exist_ok=True)
+        replace_file(self._files / f"{fence}.folder", json.dumps(facts))
 
     def follow(self, guard: GuardClient, state: Mapping[str, Any]) -> None:
         """Begin to clean the folder of a lane, if its state asks for that."""
@@ -164,7 +174,7 @@ class TaskFolders:
             return
         if not lane.facts["is_reused"]:
             if "kept" in lane.facts and state["outcomes"]:
-                self._finish_only_task(lane, state["outcomes"][-1]["seq"])
+                self._finish_only_task(lane, state)
             return
         if folder and folder["state"] == "changed":
             if lane.cleaned_after is not None and folder["seq"] <= lane.cleaned_after:
@@ -194,8 +204,9 @@ class TaskFolders:
         lane.work = spawn(work(), "zlayer-task-folders")
         lane.work.add_done_callback(lambda task: task.cancelled() or self._wake())
 
-    def _finish_only_task(self, lane: _Lane, position: int) -> None:
+    def _finish_only_task(self, lane: _Lane, state: Mapping[str, Any]) -> None:
         """Hold back the outcome of a lane's only task until the volume has its kept files."""
+        position = state["outcomes"][-1]["seq"]
         if lane.cleaned_after == position:
             return
         lane.moving = lane.cleaned_after = position
@@ -205,12 +216,21 @@ class TaskFolders:
             if not task.cancelled():
                 self._wake()
 
-        lane.work = spawn(self._take_kept_files(lane), "zlayer-task-folders")
+        lane.work = spawn(self._take_kept_files(lane, state, position), "zlayer-task-folders")
         lane.work.add_done_callback(end)
 
-    async def _take_kept_files(self, lane: _Lane) -> None:
-        if links := lane.facts.get("kept"):
-            await take_replacements(self._kept.last_start_folder(lane.facts["lane"]), links)
+    async def _take_kept_files(self, lane: _Lane, state: Mapping[str, Any], position: int) -> None:
+        """Move the kept files of the task at `position` into the volume, or else fail that task."""
+        facts = lane.facts
+        if "kept" not in facts:
+            return
+        record = self._kept.last_start_folder(facts["lane"])
+        if reason := await take_replacements(record, facts["kept"]):
+            oldest = min((outcome["seq"] for outcome in state["outcomes"]), default=position)
+            unrecorded = (task for task in facts.get("unkept", ()) if oldest <= task[0] != position)
+            facts["unkept"] = [*unrecorded, (position, reason)]
+            with contextlib.suppress(OSError):  # A full disk may be the reason.
+                self._save(state["fence"], facts)
 
     def is_busy(self, fence: int) -> bool:
         """Whether the folder of a lane is being cleaned."""
@@ -235,13 +255,14 @@ class TaskFolders:
 
     def released(self, outcomes: Sequence[TaskOutcome]) -> list[TaskOutcome]:
         """Return the outcomes to report now; that of a task waits until `cp` can find its files."""
-
-        def is_held(outcome: TaskOutcome) -> bool:
-            lane = self._lanes.get(outcome["fence"])
+        released = []
+        for outcome in outcomes:
             positions = range(outcome["seq"], outcome["seq"] + outcome["count"])
-            return lane is not None and lane.moving is not None and lane.moving in positions
-
-        return [outcome for outcome in outcomes if not is_held(outcome)]
+            if (lane := self._lanes.get(outcome["fence"])) is None:
+                released.append(outcome)
+            elif lane.moving is None or lane.moving not in positions:
+                released += with_failures(outcome, dict(lane.facts.get("unkept", ())))
+        return released
 
     async def wait_until_kept(self) -> None:
         """Wait until the files of the tasks that have ended are set aside."""
@@ -283,7 +304,7 @@ class TaskFolders:
         ):
             snapshot = None
             if change.get("state") == "changed":
-                await self._take_kept_files(lane)
+                await self._take_kept_files(lane, state, change["seq"])
             await self._kept.keep_reused(fence)
         lane.moving = None
         self._wake()

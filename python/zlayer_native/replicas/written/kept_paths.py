@@ -22,13 +22,19 @@ _SEEDS = ".zlayer-seeds.json"
 _SEEDS_BYTES_MAX = 64 << 20
 
 
-def take(left: Folder, volume: Folder, paths: Sequence[str], were_linked: Sequence[str]) -> None:
+def take(
+    left: Folder, volume: Folder, paths: Sequence[str], were_linked: Sequence[str]
+) -> list[str]:
     """Move the files that an ended replica has left at kept paths into the volume.
 
     The volume's own files stay. But a replica that had the path linked has replaced that link on
     purpose, as an atomic write does, so its file wins unless the volume's was written afterwards.
+
+    Returns:
+        The files that the volume can't take, for example because a folder has their name.
     """
     transfer = Transfer(left, volume)
+    unmoved = []
     for name, status in _files(left, volume, paths):
         present = status_of(volume, name)
         if stat.S_ISLNK(status.st_mode) and covers(were_linked, name):
@@ -37,9 +43,11 @@ def take(left: Folder, volume: Folder, paths: Sequence[str], were_linked: Sequen
             continue  # An interrupted attempt has put it there.
         # The ctime shows when a file was renamed, even if it is an old one, such as a backup.
         is_newer = present is not None and status.st_ctime_ns >= present.st_mtime_ns
-        if present is None or (is_newer and covers(were_linked, name)):
-            transfer.add(name)
+        is_due = present is None or (is_newer and covers(were_linked, name))
+        if is_due and not transfer.add(name):
+            unmoved.append(name)
     transfer.finish()
+    return unmoved
 
 
 def link(copy: Folder, volume: Folder, paths: Sequence[str], volume_path: Path) -> None:
