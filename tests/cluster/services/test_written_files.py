@@ -1,6 +1,7 @@
 """A service's SQLite rows and uploads outlive its replicas, with `keep` and without."""
 
 import re
+import tarfile
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
@@ -97,3 +98,11 @@ def test_data_outlives_a_rollback_and_the_update_that_first_keeps_it(
     wait_for_rows(f"{rows} task task task 2")
     assert caller.sh("web", "cat media/upload") == "picture\n"
     assert "an earlier version keeps media/, notes" in apply(SERVICE % 5)[2]
+
+    caller.sh("web", "echo replaced >new && mv new notes")
+    export = ("volume", "export", "web-kept", "--file", tmp_path / "kept.tar")
+    assert "export with --stop" in caller.cli(*export, "--live")[2]
+    assert caller.cli(*export, "--stop")[0] == 0
+    with tarfile.open(tmp_path / "kept.tar") as archive:
+        (member,) = (member for member in archive if Path(member.name).name == "notes")
+        assert archive.extractfile(member).read() == b"replaced\n"

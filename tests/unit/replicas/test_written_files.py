@@ -14,6 +14,7 @@ import pytest
 import pytest_asyncio
 
 from tests.patience import PATIENCE
+from zlayer_native.errors import Refused
 from zlayer_native.replicas.assigned import name_of
 from zlayer_native.replicas.driver import CannotStart
 from zlayer_native.replicas.preparing.cache import Cache
@@ -173,6 +174,19 @@ async def test_a_file_that_has_replaced_its_link_reaches_the_volume(node: Node) 
     os.utime(copy / "new", (1, 1))  # As a backup is older than what it replaces.
     (copy / "new").replace(copy / "notes.json")
     assert (await node.start(2, ["notes.json"]) / "notes.json").read_text() == "new"
+
+
+async def test_an_export_never_misses_a_file_that_has_replaced_its_link(node: Node) -> None:
+    copy = await node.start(1, ["notes.json"])
+    write(copy, {"notes.json": "old", "new": "new"})
+    await node.copies.complete_volume(node.volume)
+    (copy / "new").replace(copy / "notes.json")
+    with pytest.raises(Refused, match="export with --stop"):
+        await node.copies.complete_volume(node.volume)
+    node.copies.end(1)
+    await node.copies.complete_volume(node.volume)
+    assert (node.volume / "notes.json").read_text() == "new"
+    await node.reported()
 
 
 async def test_a_later_write_to_the_volume_wins_over_a_replaced_link(node: Node) -> None:

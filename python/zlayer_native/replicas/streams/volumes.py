@@ -202,6 +202,7 @@ async def _export(stream: Stream, call: Call, volume: StoredVolume, request: Hea
     if (await _require_identity(volume, request["id"])).is_stale(request["failed_moves"]):
         reason = f"{volume.path} was superseded by a move: see `zlayerd volume ls`"
         raise Refused(reason, code="refused")
+    await call.processes.copies.complete_volume(volume.path)
     chunks = volume_archive.pack(volume.path, check=request.get("check", False))
     activity = "exporting a volume"
     bulkhead = Bulkhead(volume.path.parent.name, claims=[f"export {id(chunks)}"])

@@ -16,11 +16,13 @@ from collections.abc import Set as AbstractSet
 from pathlib import Path
 from typing import Any, cast
 
+from zlayer_native.errors import Refused
 from zlayer_native.model.scalars.kept_paths import covers
 from zlayer_native.model.scalars.projects import sibling
 from zlayer_native.replicas.assigned import name_of, own_account_of, volume_slot
 from zlayer_native.replicas.driver import CannotStart
 from zlayer_native.replicas.isolation.bulkhead import BULK_SECS, Bulkhead
+from zlayer_native.replicas.isolation.faults import printable
 from zlayer_native.replicas.kept.scans import FileStats
 from zlayer_native.replicas.kept.store import Store
 from zlayer_native.replicas.storage.volume_store import claim_of
@@ -242,6 +244,7 @@ class Copies:
             await self._recount(source, replica)
 
     async def _track(self, replica: NewReplica, copy: Path, ids: dict[str, Any] | None) -> None:
+        keep = replica["spec"].get("keep")
         record = self._new_record(
             name_of(replica),
             without_own_links(copy),
@@ -249,6 +252,7 @@ class Copies:
             version=replica["version"],
             own_account=own_account_of(replica),
             kept=_kept(replica),
+            volume=str(stored_volume(replica, self._folder, keep["volume"]).path) if keep else "",
             disposable=replica["spec"].get("disposable", ()),
         )
         write_manifest = functools.partial(record.write_manifest, records=self.store.records)
@@ -268,6 +272,40 @@ class Copies:
             except (LinkRefused, NotADirectoryError) as error:
                 raise CannotStart(f"a path of `keep` must lie in plain folders: {error}") from None
 
+    async def complete_volume(self, path: Path) -> None:
+        """Give a volume the files that have replaced its links, before it is exported or moved.
+
+        Raises:
+            Refused: such a file is missing from the volume, as while its replica still runs.
+        """
+        records = (record for record in self._records() if record.volume == str(path))
+        for record in sorted(records, key=lambda record: record.fence, reverse=True):
+            await self.store.settled(record)
+            if self._used.get(record.fence) is record:
+                await self._scan(record)
+                if record.has_kept_files:
+                    raise Refused(
+                        f"the replica in slot {record.slot} has replaced a kept file, which reaches"
+                        " the volume only when the replica stops: export with --stop",
+                        code="volume_in_use",
+                    )
+            elif record.state == "kept" and record.has_kept_files:
+                await self._take_replacements(record, path)
+
+    async def _take_replacements(self, record: CopyRecord, path: Path) -> None:
+        def take() -> list[str]:
+            with Folder.own(path) as volume, record.open() as folder:
+                return kept_paths.take(folder, volume, record.kept, record.kept)
+
+        claims = [f"written files of {record.service}", claim_of(path.parent.name)]
+        bulkhead = Bulkhead(record.service, claims=claims)
+        if unmoved := await bulkhead.call("moving its files", take, secs=BULK_SECS):
+            file = printable(f"{record.path}/{unmoved[0]}")
+            reason = f"the volume has no place for the kept file {file}: move or delete that file"
+            raise Refused(reason, code="refused")
+        record.kept = []  # A file that is left is older than the volume's.
+        await self._update(record)
+
     async def _recount(self, record: CopyRecord, successor: NewReplica) -> None:
         """Count what is left of a folder, after a new replica has taken its files."""
         settled_paths = _kept(successor)
@@ -276,11 +314,16 @@ class Copies:
             settled_paths = [*settled_paths, *record.disposable]
         # A file that is still at such a path is older than the volume's, or is not wanted.
         record.kept = [path for path in record.kept if not covers(settled_paths, path)]
-        if record.state == "kept" and (figures := await self._count(record)):
-            self.store.update(record, figures[0])
-            if is_same_service and not record.figures.files:
-                self.store.forget(record)
-            self._changed.set()
+        if await self._update(record) and is_same_service and not record.figures.files:
+            self.store.forget(record)
+
+    async def _update(self, record: CopyRecord) -> bool:
+        """Count a folder that is set aside again; return False if that is not possible."""
+        if record.state != "kept" or not (figures := await self._count(record)):
+            return False
+        self.store.update(record, figures[0])
+        self._changed.set()
+        return True
 
     async def _count(self, record: CopyRecord) -> tuple[FileStats, float] | None:
         """Return a folder's figures, and the CPU time that they took; None if it is unreadable."""

@@ -21,6 +21,7 @@ class CopyRecord(Record):
 
     Attributes:
         kept: the paths that were links into a volume when the replica started.
+        volume: the folder of that volume.
         disposable: the paths whose files may be deleted.
         databases: the SQLite files that the replica has written; None until they are counted.
         originals: for a copy that 0.6.0 made, the folders from which it may have been made.
@@ -28,6 +29,7 @@ class CopyRecord(Record):
     """
 
     kept: Sequence[str] = ()
+    volume: str = ""
     disposable: Sequence[str] = ()
     databases: Sequence[str] | None = None
     originals: Sequence[str] = ()
