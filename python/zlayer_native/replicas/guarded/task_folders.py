@@ -257,11 +257,15 @@ class TaskFolders:
         """Return the outcomes to report now; that of a task waits until `cp` can find its files."""
         released = []
         for outcome in outcomes:
+            lane = self._lanes.get(fence := outcome["fence"])
             positions = range(outcome["seq"], outcome["seq"] + outcome["count"])
-            if (lane := self._lanes.get(outcome["fence"])) is None:
+            if lane and lane.moving is not None and lane.moving in positions:
+                continue
+            if lane and (unkept := dict(lane.facts.get("unkept", ()))):
+                parts = self._faults.call(fence, "ending a task", with_failures, outcome, unkept)
+                released += parts or []
+            else:
                 released.append(outcome)
-            elif lane.moving is None or lane.moving not in positions:
-                released += with_failures(outcome, dict(lane.facts.get("unkept", ())))
         return released
 
     async def wait_until_kept(self) -> None:
