@@ -1,5 +1,6 @@
 //! A machine of the simulated fleet: a guard, a daemon, and a connection.
 
+use zlayer_core::feature_level::MAX;
 use zlayer_core::record::{Inventory, NodeId, PortRange};
 
 use super::daemon::Daemon;
@@ -17,6 +18,7 @@ pub(super) const CPU_MILLICORES: u32 = 4_000;
 /// Return the resources that each machine offers to replicas.
 pub(super) fn inventory() -> Inventory {
     Inventory {
+        feature_level: Some(MAX),
         cpu_millicores: CPU_MILLICORES,
         memory_bytes: 8 << 30,
         ports: PortRange { first: 20_000, last: 20_040 },

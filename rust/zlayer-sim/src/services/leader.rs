@@ -62,7 +62,7 @@ mod tests {
     /// A control state with one replica on one node.
     fn one_replica() -> (Journal, NodeId) {
         let mut journal = Journal::new();
-        journal.apply(1, Command::RaiseFeatureLevel { to: 2 });
+        journal.apply(1, Command::RaiseFeatureLevel { to: zlayer_core::feature_level::MAX });
         let (jti, token) = journal.token(1);
         journal.apply(1, token);
         let node = journal.enrol(1, &jti, 1).unwrap();

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use zlayer_core::command::Command;
-use zlayer_core::record::{Inventory, NodeId};
+use zlayer_core::record::NodeId;
 use zlayer_core::service::calendar::missed_firing_until;
 use zlayer_core::state::State;
 
@@ -17,16 +17,14 @@ pub(super) struct Restores {
     backup: Option<State>,
     /// Number of machines enrolled so far, used for their keys.
     enrolled: u64,
-    /// Feature level that the machines declare.
-    feature_level: Option<u32>,
     /// Scheduled times that restores have counted as missed.
     pub(super) missed: u64,
     rng: SimRng,
 }
 
 impl Restores {
-    pub(super) fn new(rng: SimRng, feature_level: Option<u32>) -> Self {
-        Self { backup: None, enrolled: 0, feature_level, missed: 0, rng }
+    pub(super) fn new(rng: SimRng) -> Self {
+        Self { backup: None, enrolled: 0, missed: 0, rng }
     }
 
     /// Enrol a machine that runs nothing.
@@ -35,7 +33,7 @@ impl Restores {
         journal.apply(now, token);
         let node_id = journal.enrol(now, &jti, self.enrolled)?;
         self.enrolled += 1;
-        let inventory = Some(Inventory { feature_level: self.feature_level, ..host::inventory() });
+        let inventory = Some(host::inventory());
         journal.apply(now, Command::NoteInventory { node_id, inventory });
         Some(Host::new(node_id))
     }

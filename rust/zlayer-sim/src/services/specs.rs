@@ -97,3 +97,9 @@ pub(super) fn replicas(name: &str, rng: &mut SimRng) -> Option<u32> {
         _ => Some(rng.between(1, 6) as u32),
     }
 }
+
+/// Draw the replica count of the last update, which must succeed. The cluster does not update a
+/// service that stops first while scaling it down to its only serving replica.
+pub(super) fn final_replicas(name: &str, rng: &mut SimRng) -> Option<u32> {
+    replicas(name, rng).map(|count| if name == "door" { count.max(2) } else { count })
+}

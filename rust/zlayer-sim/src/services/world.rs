@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use zlayer_core::command::{Command, Outcome};
+use zlayer_core::feature_level::MAX;
 use zlayer_core::record::{Liveness, NodeId};
 use zlayer_core::rollout::Phase;
 use zlayer_core::time::MonoMs;
@@ -62,21 +63,9 @@ pub struct ServiceWorld {
 impl ServiceWorld {
     /// Create the world for a seed.
     pub fn new(seed: u64) -> Self {
-        Self::at_level(seed, None)
-    }
-
-    /// Create the world for a seed, with jobs beside the services and an optional planted bug.
-    pub fn with_jobs(seed: u64, bug: Option<JobBug>) -> Self {
-        let jobs = Some(Workload::new(seed, bug));
-        let invariants = invariants::with_jobs();
-        Self { jobs, invariants, ..Self::at_level(seed, Some(Workload::LEVEL)) }
-    }
-
-    /// Create the world for a seed, with machines that declare the given feature level, if any.
-    fn at_level(seed: u64, level: Option<u32>) -> Self {
         let mut journal = Journal::new();
-        journal.apply(0, Command::RaiseFeatureLevel { to: level.unwrap_or(2) });
-        let mut restores = Restores::new(SimRng::new(!seed, Stream::Faults), level);
+        journal.apply(0, Command::RaiseFeatureLevel { to: MAX });
+        let mut restores = Restores::new(SimRng::new(!seed, Stream::Faults));
         let hosts = (0..HOSTS).filter_map(|_| restores.enrol(0, &mut journal));
         let hosts = hosts.map(|host| (host.id, host)).collect();
         Self {
@@ -99,6 +88,13 @@ impl ServiceWorld {
             facts_kept: FACTS_KEPT,
             summary: ServiceSummary::default(),
         }
+    }
+
+    /// Create the world for a seed, with jobs beside the services and an optional planted bug.
+    pub fn with_jobs(seed: u64, bug: Option<JobBug>) -> Self {
+        let jobs = Some(Workload::new(seed, bug));
+        let invariants = invariants::with_jobs();
+        Self { jobs, invariants, ..Self::new(seed) }
     }
 
     /// Plant a bug.
@@ -281,7 +277,7 @@ impl ServiceWorld {
                     .extend([OperatorRequest::Node(draining), OperatorRequest::Node(cordoned)]);
             }
             for name in NAMES {
-                let replicas = specs::replicas(name, &mut self.operator_rng);
+                let replicas = specs::final_replicas(name, &mut self.operator_rng);
                 let spec = specs::spec(name, self.now, Flaw::None, specs::SMALL);
                 self.requests.push_back(operator::declare(name, spec, replicas));
             }

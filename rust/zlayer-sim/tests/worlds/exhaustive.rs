@@ -4,8 +4,8 @@ use std::ops::RangeInclusive;
 
 use zlayer_sim::{Findings, Shape};
 
-/// The shapes with two replicas on two nodes that the gate searches.
-const GATE_PAIRS: [&str; 4] = ["start-first/2on2", "stop-first/2on2", "held/2on2", "pausable/2on2"];
+/// The shapes with two replicas on two nodes that are searched first.
+const MAIN_PAIRS: [&str; 4] = ["start-first/2on2", "stop-first/2on2", "held/2on2", "pausable/2on2"];
 
 fn search(shapes: impl Iterator<Item = Shape>, depth: u32) {
     let mut findings = Findings::default();
@@ -34,7 +34,7 @@ fn shapes_of_sizes(sizes: &[&str]) -> impl Iterator<Item = Shape> {
 
 #[test]
 fn no_two_steps_break_a_promise() {
-    search(shapes_of_sizes(&["1on1", "1on2"]).chain(shapes_named(&GATE_PAIRS)), 2);
+    search(shapes_of_sizes(&["1on1", "1on2"]).chain(shapes_named(&MAIN_PAIRS)), 2);
 }
 
 #[test]
@@ -56,7 +56,7 @@ fn no_two_steps_break_a_promise_in_a_wider_search() {
 
 #[test]
 fn no_two_steps_break_a_promise_to_two_replicas_in_a_wider_search() {
-    let is_new = |shape: &Shape| !GATE_PAIRS.contains(&shape.to_string().as_str());
+    let is_new = |shape: &Shape| !MAIN_PAIRS.contains(&shape.to_string().as_str());
     search(shapes_of_sizes(&["2on2"]).filter(is_new), 2);
 }
 

@@ -1,4 +1,4 @@
-//! Single histories of the exhaustive search, which are too long for the gate to find.
+//! Single histories of the exhaustive search, which are too long for these tests to find.
 
 use zlayer_sim::{Shape, replay};
 

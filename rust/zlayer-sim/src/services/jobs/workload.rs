@@ -1,7 +1,7 @@
 //! The additions that turn a world of services into a world with jobs.
 
 use zlayer_core::command::{Command, Outcome, Refusal};
-use zlayer_core::job::{HISTORY_LEVEL, JobStep, TaskEnd};
+use zlayer_core::job::{JobStep, TaskEnd};
 use zlayer_core::state::State;
 use zlayer_core::time::{MonoMs, UnixMs};
 use zlayer_scheduler::scheduling::Planner;
@@ -22,9 +22,6 @@ pub(in crate::services) struct Workload {
 }
 
 impl Workload {
-    /// Feature level of the cluster and of its machines.
-    pub(in crate::services) const LEVEL: u32 = HISTORY_LEVEL;
-
     pub(in crate::services) fn new(seed: u64, bug: Option<JobBug>) -> Self {
         Self { bug, summary: JobSummary::default(), rng: SimRng::new(seed, Stream::Workers) }
     }

@@ -82,7 +82,7 @@ impl Cluster {
         self.journal.apply(0, token);
         for key in 0..count {
             let Some(node_id) = self.journal.enrol(0, &jti, key) else { continue };
-            let inventory = Some(Inventory { feature_level: Some(MAX), ..machine.clone() });
+            let inventory = Some(machine.clone());
             self.journal.apply(0, Command::NoteInventory { node_id, inventory });
             self.journal.set_liveness(0, node_id, Liveness::Ready);
             self.workers.insert(node_id, Worker::default());

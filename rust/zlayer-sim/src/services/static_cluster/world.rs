@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use zlayer_core::command::{Command, DeclaredNode, Outcome};
 use zlayer_core::desired::{DesiredState, ItemKey, Lineage};
+use zlayer_core::feature_level::MAX;
 use zlayer_core::record::{Labels, NodeId};
 use zlayer_core::state::desired_key_of;
 use zlayer_scheduler::scheduling::{Decision, NodeReport, Undecided};
@@ -65,7 +66,7 @@ impl StaticWorld {
         let ids: Vec<NodeId> = (1..=operator_rng.between(3, 5)).collect();
         let declared = ids.iter().map(|id| DeclaredNode { id: *id, labels: Labels::new() });
         let mut commands = vec![
-            Command::RaiseFeatureLevel { to: 2 },
+            Command::RaiseFeatureLevel { to: MAX },
             Command::DeclareNodes { nodes: declared.collect() },
         ];
         commands.extend(
@@ -233,7 +234,7 @@ impl StaticWorld {
             }
             for name in NAMES {
                 let replicas_max = self.ids.len() as u32;
-                let replicas = specs::replicas(name, &mut self.operator_rng)
+                let replicas = specs::final_replicas(name, &mut self.operator_rng)
                     .map(|count| count.min(replicas_max));
                 let spec = specs::spec(name, self.now, Flaw::None, specs::SMALL);
                 self.requests.push_back((1, operator::declare(name, spec, replicas)));

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use zlayer_core::command::{Command, Outcome};
+use zlayer_core::feature_level::MAX;
 use zlayer_core::record::{Labels, Liveness, NodeId};
 use zlayer_core::rollout::Phase;
 use zlayer_core::service::{ReplicaRecord, ServiceRecord, ServiceVerb};
@@ -27,6 +28,9 @@ const TICK_MS: Ms = 200;
 const CHANGES: u64 = 8;
 /// Time within which a change has to complete.
 const CHANGE_MS: Ms = 400_000;
+/// Time from the start of a change in which leaders change. An election restarts the leader's
+/// timers, the longest of which is ten times `update.healthy_within`.
+const ELECTIONS_MS: Ms = 150_000;
 const NAME: &str = "web";
 
 /// A result whose error is the name of a violated invariant and a description.
@@ -55,6 +59,8 @@ pub struct TightWorld {
     /// Each worker, with the last report that the leader has received from it.
     workers: BTreeMap<NodeId, (Worker, Option<NodeReport>)>,
     fault: Fault,
+    /// When the current change began.
+    changed_at: Ms,
     rng: SimRng,
     /// Events since the current change began.
     facts: Vec<(Ms, String)>,
@@ -66,7 +72,7 @@ impl TightWorld {
     pub fn new(seed: u64) -> Self {
         let scenario = Scenario::draw(&mut SimRng::new(seed, Stream::Scenario));
         let mut journal = Journal::new();
-        journal.apply(0, Command::RaiseFeatureLevel { to: 2 });
+        journal.apply(0, Command::RaiseFeatureLevel { to: MAX });
         let (jti, token) = journal.token(scenario.nodes as u32);
         journal.apply(0, token);
         let mut workers = BTreeMap::new();
@@ -89,6 +95,7 @@ impl TightWorld {
             planner: Planner::default(),
             workers,
             fault: Fault::None,
+            changed_at: 0,
             rng: SimRng::new(seed, Stream::Faults),
             facts: Vec::new(),
             summary: TightSummary::default(),
@@ -224,8 +231,8 @@ impl TightWorld {
 
     /// Step until the change is complete: the invariant `progress`.
     fn settle(&mut self, drained: Option<NodeId>, must_serve: bool) -> Checked {
-        let deadline = self.now + CHANGE_MS;
-        while self.now < deadline {
+        self.changed_at = self.now;
+        while self.now < self.changed_at + CHANGE_MS {
             self.step()?;
             let Some(service) = self.service() else { continue };
             invariants::blame(service).map_err(|message| ("blame", message))?;
@@ -256,7 +263,7 @@ impl TightWorld {
 
     fn step(&mut self) -> Checked {
         self.now += TICK_MS;
-        if self.rng.once_in(300) {
+        if self.rng.once_in(300) && self.now < self.changed_at + ELECTIONS_MS {
             self.planner = Planner::default();
             self.workers.values_mut().for_each(|(_, last_report)| *last_report = None);
             self.facts.push((self.now, "another server leads".to_owned()));

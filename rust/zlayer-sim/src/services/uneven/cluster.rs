@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use zlayer_core::command::{Command, Outcome};
+use zlayer_core::feature_level::MAX;
 use zlayer_core::record::{Inventory, Liveness, NodeId};
 use zlayer_core::service::{ServiceVerb, Spec};
 use zlayer_core::time::MonoMs;
@@ -17,8 +18,6 @@ use crate::rng::SimRng;
 
 /// Length of a step.
 const TICK_MS: Ms = 100;
-/// Feature level of the cluster and its workers: that of jobs.
-const LEVEL: u32 = 4;
 
 /// A result whose error is the name of a violated invariant and a description.
 pub(super) type Checked<T = ()> = Result<T, (&'static str, String)>;
@@ -41,7 +40,7 @@ pub(super) struct Cluster {
 impl Cluster {
     pub(super) fn new(rng: SimRng) -> Self {
         let mut journal = Journal::new();
-        journal.apply(0, Command::RaiseFeatureLevel { to: LEVEL });
+        journal.apply(0, Command::RaiseFeatureLevel { to: MAX });
         Self {
             now: 0,
             journal,
@@ -60,7 +59,7 @@ impl Cluster {
         let (jti, token) = self.journal.token(1);
         self.journal.apply(0, token);
         let Some(node_id) = self.journal.enrol(0, &jti, self.workers.len() as u64) else { return };
-        let inventory = Some(Inventory { feature_level: Some(LEVEL), ..inventory });
+        let inventory = Some(inventory);
         self.journal.apply(0, Command::NoteInventory { node_id, inventory });
         self.journal.set_liveness(0, node_id, Liveness::Ready);
         self.workers.insert(node_id, (Worker::default(), None));

@@ -7,8 +7,8 @@
 
 use std::collections::BTreeMap;
 
-use zlayer_core::application::{APPLICATIONS_LEVEL, ReleaseState};
-use zlayer_core::command::{Command, Outcome};
+use zlayer_core::application::ReleaseState;
+use zlayer_core::command::Outcome;
 use zlayer_core::rollout::Phase;
 use zlayer_core::service::{Intent, Run, Spec, VersionNote};
 use zlayer_core::time::MonoMs;
@@ -30,7 +30,6 @@ type Files = BTreeMap<String, (u64, u32)>;
 
 /// Run the scenario of a seed; return the number of releases that failed.
 pub(super) fn run(cluster: &mut Cluster) -> Checked<u64> {
-    cluster.journal.apply(0, Command::RaiseFeatureLevel { to: APPLICATIONS_LEVEL });
     (0..cluster.rng.between(1, 3)).for_each(|_| cluster.add_node(host::inventory()));
     let mut good = Vec::<Files>::new();
     let mut failed = 0;

@@ -4,11 +4,9 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use zlayer_core::command::{Command, Outcome};
+use zlayer_core::feature_level::MAX;
 use zlayer_core::record::{Inventory, Liveness, NodeId};
-use zlayer_core::service::{
-    DISK_RECORDS_LEVEL, Run, ServiceVerb, SlotVolumes, Spec, VOLUME_IDENTITY_LEVEL, Volume,
-    VolumeChange,
-};
+use zlayer_core::service::{Run, ServiceVerb, SlotVolumes, Spec, Volume, VolumeChange};
 use zlayer_core::time::{MonoMs, UnixMs};
 use zlayer_scheduler::scheduling::{Decision, Planner, ServiceRequest};
 
@@ -85,7 +83,7 @@ impl Cluster {
             unreported: BTreeSet::new(),
             enrolled: 0,
         };
-        cluster.journal.apply(0, Command::RaiseFeatureLevel { to: DISK_RECORDS_LEVEL });
+        cluster.journal.apply(0, Command::RaiseFeatureLevel { to: MAX });
         (0..MACHINES).for_each(|index| cluster.enrol(index));
         cluster
     }
@@ -100,7 +98,7 @@ impl Cluster {
         self.journal.apply(self.now, token);
         self.enrolled += 1;
         let Some(node_id) = self.journal.enrol(self.now, &jti, self.enrolled) else { return };
-        let feature_level = Some(VOLUME_IDENTITY_LEVEL);
+        let feature_level = Some(MAX);
         let inventory = Some(Inventory { feature_level, ..Inventory::default() });
         self.journal.apply(self.now, Command::NoteInventory { node_id, inventory });
         let machine = &mut self.machines[index];
