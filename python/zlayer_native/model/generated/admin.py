@@ -548,12 +548,9 @@ class DisksView(TypedDict):
     """The volumes on the workers' disks, compared with their records."""
 
     identifies: bool
-    """Whether the feature level is high enough for volumes to have identities."""
+    """Always true. A server of 0.6.0 reads this field in the answer of a newer leader."""
     slot_named_bit: int
-    """
-    The bit in a copy's id which says that its data is not named after a node; 0 below feature
-    level 9.
-    """
+    """The bit in a copy's id which says that its data is not named after a node."""
     found: list[FoundCopy]
     """Copies on disks that have no record."""
     missing: list[str]

@@ -9,10 +9,9 @@ use zlayer_core::state::VolumeUse;
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct DisksView<'a> {
-    /// Whether the feature level is high enough for volumes to have identities.
+    /// Always true. A server of 0.6.0 reads this field in the answer of a newer leader.
     pub identifies: bool,
-    /// The bit in a copy's id which says that its data is not named after a node; 0 below feature
-    /// level 9.
+    /// The bit in a copy's id which says that its data is not named after a node.
     pub slot_named_bit: u64,
     /// Copies on disks that have no record.
     pub found: Vec<FoundCopy<'a>>,

@@ -160,7 +160,7 @@ impl Change {
             && rollout.is_same_record(&service.rollout)
     }
 
-    /// Return the part of the change that is written to the log at every feature level.
+    /// Return the part of the change that is written to the log, without the causes of stops.
     pub fn to_step(&self, service: &ServiceRecord) -> ServiceStep {
         let is_changed = !self.rollout.is_same_record(&service.rollout);
         ServiceStep {

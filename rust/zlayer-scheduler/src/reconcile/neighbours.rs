@@ -33,8 +33,8 @@ pub(crate) struct Neighbours {
     lost: BTreeSet<NodeId>,
     /// The nodes whose workers report the maps that they load.
     pub(super) reporting: BTreeSet<NodeId>,
-    /// The feature level at which the index was built; `None` if the index is out of date.
-    built_at_level: Option<u32>,
+    /// Whether the index is up to date.
+    is_built: bool,
     /// Services for which an operator has overridden the waits for network nodes. The value is the
     /// service's newest version at that time; a later version waits again.
     pub(crate) overridden: BTreeMap<ServiceId, u64>,
@@ -61,7 +61,7 @@ impl Neighbours {
 
     /// Have the next [`Self::refresh`] rebuild the index.
     pub(crate) fn invalidate(&mut self) {
-        self.built_at_level = None;
+        self.is_built = false;
     }
 
     /// Rebuild the index if it is out of date, and return the names of the services whose
@@ -71,8 +71,7 @@ impl Neighbours {
         state: &State,
         is_in_contact: impl Fn(NodeId) -> bool,
     ) -> BTreeSet<String> {
-        let level = state.feature_level();
-        if self.built_at_level.replace(level) == Some(level) || level < NETWORK_REPORTS_LEVEL {
+        if std::mem::replace(&mut self.is_built, true) {
             return BTreeSet::new();
         }
         self.reports.retain(|node, _| state.node(*node).is_some());

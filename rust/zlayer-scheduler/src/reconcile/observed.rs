@@ -67,7 +67,6 @@ pub struct SharedView {
 
 /// The leader's view of the fleet.
 #[derive(Debug, Clone, Default)]
-#[allow(clippy::struct_excessive_bools)] // They are independent of each other.
 pub struct View {
     /// Replicas by fence. A replica without a report counts as starting.
     pub replicas: BTreeMap<u64, Observed>,
@@ -133,15 +132,6 @@ pub struct View {
     /// Task outcomes that workers have reported and that may not be in the log yet. They are listed
     /// by the fence of the replica that ran the tasks, in order of sequence numbers.
     pub outcomes: BTreeMap<u64, Vec<TaskOutcome>>,
-    /// Whether every server can read the histories of runs.
-    pub keeps_history: bool,
-    /// Whether every server can read the fields of [`zlayer_core::job::OWNERS_LEVEL`].
-    pub has_owners_level: bool,
-    /// Whether every server can read the causes of stops, and
-    /// [`zlayer_core::rollout::Rollout::forbids_gap`].
-    pub records_stops: bool,
-    /// Whether every server can read [`ServiceRecord::replacements`].
-    pub stores_replacements: bool,
     /// The needs and dependants that the service which is being decided on waits for.
     pub(crate) order: RestartOrder,
     /// Capacity that is reserved for waiting runs and services.

@@ -81,7 +81,7 @@ fn decide(
 
     let mut slots = plan.slots(fleet, &mut change);
     let policy = plan.stop_policy(replicas_wanted(&plan, &slots, fleet));
-    change.rollout.forbids_gap = policy.forbids_gap && view.records_stops && plan.changes_version();
+    change.rollout.forbids_gap = policy.forbids_gap && plan.changes_version();
     let mut stops = Stops::new(policy, &slots).within(&view.reach, &service.withdrawn, &slots);
     stops.order = view.order.clone();
     let next_steps = if due.is_empty() {

@@ -1,15 +1,15 @@
 //! Keeps the [`Replacement`] of each slot: its step, its seat, and the nodes on which its successors
 //! have failed.
 //!
-//! Below feature level 9, only the leader keeps the replacements. A new leader then derives them
-//! from the replica that each slot has stopped last.
+//! A record stores up to [`REPLACEMENTS_MAX`] replacements, and none if a release before 0.6.0 wrote
+//! it. The others are derived from the replica that each slot has stopped last.
 
 use std::collections::BTreeMap;
 
 use zlayer_core::record::NodeId;
-use zlayer_core::rollout::{Cause, Rollout, Stage, Standing, Wait, WaitFor};
+use zlayer_core::rollout::{Cause, Rollout, Standing, Wait, WaitFor};
 use zlayer_core::service::ReplacementReason::{self, Eviction, Move, Restart, Stale};
-use zlayer_core::service::ReplacementStep::{self, Idle, Repairing, Trial, Vacating};
+use zlayer_core::service::ReplacementStep::{self, Idle, Repairing, Vacating};
 use zlayer_core::service::{
     Kind, NewReplica, REPLACEMENTS_MAX, Replacement, ReplicaRecord, Seat, StopCause,
 };
@@ -208,26 +208,17 @@ impl Plan<'_> {
         Some(current)
     }
 
-    /// Return the stored replacements, and those that follow from the stops of an older leader.
+    /// Return the stored replacements, and those that follow from earlier stops.
     pub(super) fn known_replacements(&self, fleet: &Fleet) -> BTreeMap<u32, Replacement> {
-        let Plan { service, spec, view, now, .. } = *self;
+        let service = self.service;
         let mut known = service.replacements.clone();
         let stopping = service.replicas().filter(|(_, replica)| replica.stopping);
         let slots = service.former.iter().map(|former| former.slot);
         for slot in slots.chain(stopping.map(|(slot, _)| slot)) {
             let derived = self.derived_replacement(slot).filter(|_| !known.contains_key(&slot));
             let Some(derived) = derived else { continue };
-            let may_be_on_trial = |successor: &ReplicaView| {
-                view.draining.contains(&derived.back.node)
-                    && successor.standing != Standing::Proven
-                    && !matches!(successor.stage, Stage::Unhealthy { .. })
-                    && now.since(successor.placed) <= successor.healthy_within_ms(&spec.update)
-            };
-            let step = match self.running(slot).next().map(|record| self.replica(record, fleet)) {
+            let step = match self.running(slot).next() {
                 None => derived.step,
-                Some(successor) if !view.stores_replacements && may_be_on_trial(&successor) => {
-                    Trial
-                }
                 Some(_) if self.serves_rollback(slot, derived.back, &service.rollout, fleet) => {
                     Idle
                 }

@@ -22,9 +22,8 @@ impl Plan<'_> {
     /// Whether a node would take back a slot that ran there.
     pub(super) fn takes_back(&self, node: NodeId, fleet: &Fleet) -> bool {
         match fleet.availability(node) {
-            Some(Availability::Available) => true,
-            Some(Availability::Cordoned) => self.view.records_stops,
-            Some(Availability::Draining) => self.view.records_stops && self.blocks_drain(node),
+            Some(Availability::Available | Availability::Cordoned) => true,
+            Some(Availability::Draining) => self.blocks_drain(node),
             _ => false,
         }
     }

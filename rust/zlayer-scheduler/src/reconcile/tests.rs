@@ -38,12 +38,7 @@ impl World {
             fleet.set_node(&node(id, Labels::new()));
         }
         let service = ServiceRecord::new(1, "web", wanted, version(spec)).unwrap();
-        Self {
-            service,
-            fleet,
-            view: View { records_stops: true, ..View::default() },
-            now: MonoMs(1_000_000),
-        }
+        Self { service, fleet, view: View::default(), now: MonoMs(1_000_000) }
     }
 
     fn set(&mut self, node: NodeId, availability: Availability) {

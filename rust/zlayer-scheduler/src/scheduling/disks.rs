@@ -135,7 +135,7 @@ impl Disks {
 }
 
 /// Whether a node runs services with a release that predates volume identities.
-pub(super) fn is_older(node: &NodeRecord) -> bool {
+fn is_older(node: &NodeRecord) -> bool {
     let inventory = node.inventory.as_ref();
     inventory.is_some_and(|inventory| inventory.feature_level < Some(VOLUME_IDENTITY_LEVEL))
 }

@@ -12,19 +12,17 @@ use std::sync::Arc;
 use zlayer_core::events::record::{EventKind, EventRecord};
 use zlayer_core::job::HISTORY_LEVEL;
 use zlayer_core::record::node_names::NodeNames;
-use zlayer_core::record::{FIRST_WORKER_ID, Liveness, NodeId, NodeRecord};
+use zlayer_core::record::{Liveness, NodeId, NodeRecord};
 use zlayer_core::resources::ServiceId;
 use zlayer_core::rollout::{Cause, Stage};
-use zlayer_core::service::{
-    Hold, KEPT_PATHS_LEVEL, ReplicaRecord, ServiceRecord, VOLUME_IDENTITY_LEVEL,
-};
+use zlayer_core::service::{Hold, KEPT_PATHS_LEVEL, ReplicaRecord, ServiceRecord};
 use zlayer_core::state::State;
 use zlayer_core::time::{MonoMs, UnixMs};
 
 use crate::placement::{Fleet, Node};
 use crate::reconcile::{Loss, Observed, Unconfirmed, View};
 
-use super::disks::{Disks, is_older};
+use super::disks::Disks;
 use super::endpoints::Reachability;
 use super::incidents::Incidents;
 use super::report::{ReplicaStatus, WrittenFiles};
@@ -44,7 +42,6 @@ const REQUEST_REPORT_WAIT_MS: u64 = 500;
 
 /// The fleet as the leader sees it.
 #[derive(Debug, Clone, Default)]
-#[expect(clippy::struct_excessive_bools, reason = "they are independent of each other")]
 pub struct FleetState {
     /// The nodes' capacity, and the grants of replicas.
     pub fleet: Fleet,
@@ -65,8 +62,6 @@ pub struct FleetState {
     pub names: NodeNames,
     /// The volumes that workers have reported.
     pub disks: Disks,
-    /// Whether every server supports volume identities.
-    pub identifies: bool,
     /// Whether a new address or secret restarts replicas in their own versions.
     pub has_repairs: bool,
     /// Whether every server can record the volumes of an image's `VOLUME`.
@@ -209,11 +204,6 @@ impl FleetState {
     /// Process the events since the last call, as far as they are retained. Return the affected
     /// services.
     pub(super) fn follow(&mut self, state: &State, now: MonoMs) -> Touched {
-        // In mode `static` each node has a level of its own, and all of them read the records of
-        // jobs.
-        self.view.keeps_history = state.feature_level() >= HISTORY_LEVEL
-            && (state.lineages().is_empty() || !state.nodes().any(is_below_history_level));
-        self.view.has_owners_level = state.feature_level() >= zlayer_core::job::OWNERS_LEVEL;
         let before = std::mem::replace(&mut self.view.volumes, state.volumes().clone());
         self.follow_disk_records(state);
         if !before.is_shared_with(state.volumes()) {
@@ -222,19 +212,10 @@ impl FleetState {
                 self.disks.forget_discarded(*node, &before, state.volumes());
             }
         }
-        self.view.records_stops = state.all_nodes_support(zlayer_core::service::STOP_CAUSES_LEVEL);
-        self.view.stores_replacements =
-            state.all_nodes_support(zlayer_core::service::REPLACEMENTS_LEVEL);
-        let identified = self.identifies;
         self.has_repairs = state.all_nodes_support(zlayer_core::service::REPAIRS_LEVEL);
         self.records_image_volumes = state.all_nodes_support(KEPT_PATHS_LEVEL);
-        self.identifies = state.feature_level() >= VOLUME_IDENTITY_LEVEL
-            && !state.nodes().take_while(|node| node.id < FIRST_WORKER_ID).any(is_older);
         let has_new_capacity = std::mem::take(&mut self.has_new_capacity);
-        // Once all servers support volume identities, reconcile every service, so that the volumes
-        // which workers have already reported get their identities.
-        let all = self.identifies && !identified;
-        let mut touched = Touched { all, has_new_capacity, ..Touched::default() };
+        let mut touched = Touched { has_new_capacity, ..Touched::default() };
         for node in self.reachability.expire_grace_periods(now) {
             touched.names.extend(services_on(state, node));
         }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use zlayer_core::job::LeftFiles;
 use zlayer_core::record::NodeId;
 use zlayer_core::rollout::{RestartOrder, Rollout, Wait, WaitFor};
-use zlayer_core::service::{NewReplica, Replacement, ServiceRecord};
+use zlayer_core::service::{NewReplica, ServiceRecord};
 use zlayer_core::time::MonoMs;
 use zlayer_core::workload::needs::NeedsStep;
 
@@ -18,8 +18,6 @@ use crate::placement::{Avoid, Failures};
 pub struct ServiceMemory {
     /// The rollout as last decided, including the timers that are not written to the log.
     pub rollout: Option<Rollout>,
-    /// The service's replacements, while the feature level is too low to store them.
-    pub(super) replacements: BTreeMap<u32, Replacement>,
     /// Needs and dependants that did not restart in time, and are no longer waited for.
     pub overdue: RestartOrder,
     /// The failures of repairs, and of the last rebalance.

@@ -358,7 +358,6 @@ impl NeedsEvaluator<'_> {
 /// Mark the run that a request has just retried. The leader then reopens the runs that were
 /// cancelled by this run's failure.
 pub(super) fn mark_retried(
-    state: &State,
     service: &mut Arc<ServiceRecord>,
     verb: Option<&ServiceVerb>,
     time: UnixMs,
@@ -366,9 +365,6 @@ pub(super) fn mark_retried(
     let (Some(ServiceVerb::Job(JobVerb::Retry { run })), Some(job)) = (verb, &service.job) else {
         return Ok(None);
     };
-    if !revival::revives_runs(state) {
-        return Ok(None);
-    }
     let step = NeedsStep::Revive(run.unwrap_or(job.last_run));
     Arc::make_mut(service).follow_needs(&step, time, "").map(|()| Some(step))
 }

@@ -69,10 +69,7 @@ pub(super) fn resolve(state: &State, mut request: ServiceRequest) -> ServiceRequ
     if let Some(job) = &mut spec.job {
         job.only = only;
     }
-    // A note that has only a commit is dropped rather than rejected. Workers never get notes,
-    // except in mode `static`.
-    let is_readable = || state.lineages().is_empty() || are_all_new();
-    spec.note = note.filter(|note| !note.message.is_empty() || is_readable());
+    spec.note = note;
     request
 }
 

@@ -328,11 +328,6 @@ impl Planner {
         memory.in_flight = false;
         memory.rollout = Some(change.rollout.clone());
         memory.later.clone_from(&change.later);
-        if self.fleet.view.stores_replacements {
-            memory.replacements.retain(|slot, _| !change.replacements.contains_key(slot));
-        } else {
-            memory.replacements.clone_from(&service.replacements);
-        }
         self.dependants.record_addresses(service);
         if memory.unsettled.take().is_some() {
             self.reserve_at = Some(now);

@@ -7,7 +7,7 @@
 
 use std::collections::BTreeSet;
 
-use zlayer_core::job::{RESULTS_LEVEL, RunRecord, RunState};
+use zlayer_core::job::{RunRecord, RunState};
 use zlayer_core::names::qualified::project_of;
 use zlayer_core::resources::ServiceId;
 use zlayer_core::service::{Intent, ServiceRecord};
@@ -16,12 +16,6 @@ use zlayer_core::workload::needs::Bound;
 
 /// A run by the id of its job and its number.
 type RunId = (ServiceId, u64);
-
-/// Whether a retry may reopen the runs that its failure had cancelled. Every node that stores job
-/// records must support this.
-pub(super) fn revives_runs(state: &State) -> bool {
-    state.all_nodes_support(RESULTS_LEVEL)
-}
 
 /// Return the runs of other jobs that a run was still waiting for, each with its name in `needs`.
 pub(super) fn awaited<'a>(

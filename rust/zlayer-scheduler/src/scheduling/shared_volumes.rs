@@ -209,7 +209,7 @@ impl FleetState {
             let keys_of = || names.iter().map(|name| shared_key(&service.name, name));
             // Do not create these volumes if their data may be on some node already.
             let may_exist = |key: String| !self.found_copies(&key).is_empty();
-            if !self.identifies || self.awaits_disk_reports(now) || keys_of().any(may_exist) {
+            if self.awaits_disk_reports(now) || keys_of().any(may_exist) {
                 continue;
             }
             let preferred = keys.iter().filter_map(|key| self.preferred.get(key));

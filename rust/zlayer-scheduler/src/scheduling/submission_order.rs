@@ -314,7 +314,7 @@ mod tests {
         let name = "web".to_owned();
         let step = Box::<ServiceStep>::default();
         let create = Command::ChangeService { name, if_revision: 0, verb: Some(verb), step };
-        for (index, command) in (1..).zip([Command::RaiseFeatureLevel { to: 7 }, create]) {
+        for (index, command) in (1..).zip([Command::RaiseFeatureLevel { to: 9 }, create]) {
             state.apply(index, &Entry { stamp_ms: UnixMs(EPOCH_MS + 500), command });
         }
 

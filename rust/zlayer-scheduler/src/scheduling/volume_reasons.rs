@@ -143,7 +143,7 @@ impl FleetState {
                         || self.view.lost.contains_key(&record.node))
             };
             let Some(record) = record.filter(is_made) else {
-                if best.is_none() && self.identifies && !has_record(record, name) {
+                if best.is_none() && !has_record(record, name) {
                     return self.explain_unreported_node(spec, slot, shown);
                 }
                 let (node, copy) = best?;

@@ -18,8 +18,7 @@ use super::fleet_state::{FleetState, ObservedHold};
 use super::obstacles::Wanted;
 
 /// How long a new leader of a restored cluster waits for reports from nodes with a lease before it
-/// creates volumes, in milliseconds. This is longer than workers take to reconnect. Below feature
-/// level 7, this wait is the only protection.
+/// creates volumes, in milliseconds. This is longer than workers take to reconnect.
 const RESTORED_MS: u64 = 15_000;
 
 const NO_TARGET: &str = "there is no other node that can take a volume";
@@ -131,7 +130,7 @@ impl FleetState {
     /// Return the slots that would create a new volume although its data may already exist.
     fn slots_that_may_have_data(&self, service: &ServiceRecord, now: MonoMs) -> BTreeSet<u32> {
         let spec = service.spec(service.rollout.target()).ok();
-        let Some(spec) = spec.filter(|spec| spec.has_named_volumes() && self.identifies) else {
+        let Some(spec) = spec.filter(|spec| spec.has_named_volumes()) else {
             return BTreeSet::new();
         };
         if self.view.planted.is(PlanBug::FoundVolumeIgnored) {
@@ -169,7 +168,7 @@ impl FleetState {
         new_id: u64,
     ) -> Vec<VolumeNote> {
         let mut notes = BTreeMap::new();
-        if !self.identifies || service.job.is_some() {
+        if service.job.is_some() {
             return Vec::new();
         }
         let inherited = VolumeIdentity { id: 0, made: true };

@@ -82,7 +82,7 @@ fn view<'a>(
         Some(TiedSlot { service, slot, name })
     });
     DisksView {
-        identifies: fleet.identifies,
+        identifies: true,
         slot_named_bit: state.slot_named_bit(),
         found: found.take(FOUND_MAX).collect(),
         missing,

@@ -7,9 +7,10 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 use zlayer_core::command::Command;
+use zlayer_core::feature_level::MIN_RUNNING;
 use zlayer_core::liveness::{ConnectionEnd, Event, SessionId};
 use zlayer_core::names::labels::is_label_value;
-use zlayer_core::record::{Labels, Liveness, NodeId};
+use zlayer_core::record::{Inventory, Labels, Liveness, NodeId};
 use zlayer_core::state::State;
 use zlayer_core::time::{MonoMs, UnixMs};
 use zlayer_peers::PeerTransport;
@@ -85,6 +86,7 @@ impl PeerProbe {
     async fn probe(mut self) -> Infallible {
         let interval = Duration::from_millis(self.cluster.options.interval_ms);
         let mut departures = self.cluster.departures.watch();
+        self.raise_recorded_level().await;
         let started = Instant::now();
         while self.session.is_none() && started.elapsed() < interval {
             self.probe_once(false).await;
@@ -274,6 +276,21 @@ impl PeerProbe {
         }
         cluster.observations.caught_up(self.target.id, health.ready);
         Ok(())
+    }
+
+    /// Record that the node supports [`MIN_RUNNING`], because it is only heard again once it does.
+    /// Otherwise a node that has been down since an earlier release would keep that release's rules
+    /// in force.
+    async fn raise_recorded_level(&self) {
+        let node_id = self.target.id;
+        let common = &self.sessions.common;
+        let inventory = common.state.with_state(|state| state.node(node_id)?.inventory.clone());
+        let feature_level = Some(MIN_RUNNING);
+        if let Some(old) = inventory.filter(|inventory| inventory.feature_level < feature_level) {
+            let inventory = Some(Inventory { feature_level, ..old });
+            let outcome = common.log.propose(Command::NoteInventory { node_id, inventory }).await;
+            tracing::debug!(node = node_id, noted = ?outcome, "raised a node's recorded level");
+        }
     }
 
     /// Record a node's self-reported details: its name and its inventory.

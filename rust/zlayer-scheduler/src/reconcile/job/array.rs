@@ -176,11 +176,7 @@ impl<'a> RunPlan<'a> {
 
     fn assign(&mut self, lane: &mut OpenLane<'_>, tasks: Option<Tasks>) {
         let Some(Tasks { first, count, .. }) = tasks else { return };
-        if self.step.keeps_history {
-            self.step.assign.push((lane.slot, first, count));
-        } else {
-            self.step.hand.push((lane.slot, count));
-        }
+        self.step.assign.push((lane.slot, first, count));
         lane.tasks += count;
     }
 

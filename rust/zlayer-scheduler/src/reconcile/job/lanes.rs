@@ -55,10 +55,9 @@ pub(super) struct RunPlan<'a> {
 }
 
 impl<'a> RunPlan<'a> {
-    /// Return the run's history of attempts. Return `None` while histories are disabled, which they
-    /// are until all servers support them.
+    /// Return the run's history of attempts; `None` once the run has finished.
     pub(super) fn history(&self) -> Option<&'a History> {
-        self.run.history.as_ref().filter(|_| self.step.keeps_history)
+        self.run.history.as_ref()
     }
 
     /// Grant up to `wanted` places, without taking capacity that is reserved for waiters ahead in

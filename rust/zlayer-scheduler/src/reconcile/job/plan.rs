@@ -49,7 +49,7 @@ pub fn reconcile_job(
         plan.give_up(lane, &mut change);
     }
     change.waits.extend(plan.waits_for_nodes());
-    let empty = JobStep { at_ms: time, keeps_history: view.keeps_history, ..JobStep::default() };
+    let empty = JobStep { at_ms: time, keeps_history: true, ..JobStep::default() };
     let mut step = empty.clone();
     let mut after = service.clone();
     after.begin_histories(&step);
@@ -61,8 +61,8 @@ pub fn reconcile_job(
         let firing = firing(job, schedule, time);
         step.firing = if around.is_suspended { firing.map(count_as_missed) } else { firing };
     }
-    calendar::spare_runs_of_other_owners(&after, view.has_owners_level, &mut step);
     if let Some(firing) = step.firing {
+        step.spares_others = calendar::spares_other_owners(&after, firing);
         after.fire(firing, step.spares_others, time);
     }
     let Some(job) = &after.job else { return change };
@@ -99,12 +99,9 @@ pub fn reconcile_job(
     if let (Some(before), true, None) = (&service.job, has_calendar, step.firing) {
         deadlines.push(expiry::expire(service, before, job_spec, &mut step));
     }
-    if view.has_owners_level {
-        let preempted =
-            change.stop.iter().filter(|fence| view.reservations.preempted.contains(fence));
-        step.preempted = service.replicas_among(preempted).map(|(slot, _)| slot).collect();
-    }
-    step.keeps_times = view.records_stops && !(step.hand.is_empty() && step.assign.is_empty());
+    let preempted = change.stop.iter().filter(|fence| view.reservations.preempted.contains(fence));
+    step.preempted = service.replicas_among(preempted).map(|(slot, _)| slot).collect();
+    step.keeps_times = !(step.hand.is_empty() && step.assign.is_empty());
     let has_effect = concludes || step != empty;
     let reconcile_in_ms =
         deadlines.into_iter().flatten().min().map(|at| at.0.saturating_sub(time.0));
@@ -123,7 +120,7 @@ fn blame_nodes(
 ) -> BTreeMap<u64, Vec<NodeId>> {
     let mut avoided = BTreeMap::new();
     for (number, run) in after.job.iter().flat_map(JobRecord::unfinished) {
-        let Some(history) = run.history.as_ref().filter(|_| step.keeps_history) else { continue };
+        let Some(history) = &run.history else { continue };
         let nodes = avoided_nodes(service, (number, run), fleet, around);
         let is_new = |node: &&NodeId| {
             history.troubles.get(node).is_some_and(|trouble| !trouble.is_excused)
@@ -158,11 +155,10 @@ fn collect_outcomes(
             break;
         }
         let mut record = |after: &mut ServiceRecord, outcome: &TaskOutcome| {
-            let usage = outcome.usage.filter(|_| view.keeps_history);
             let job = service.spec(replica.version).ok().and_then(|spec| spec.job.as_ref());
             let is_declared = job.is_some_and(|job| !job.checkpoint.is_empty());
             let checkpoint = outcome.checkpoint.clone().filter(|_| is_declared);
-            let outcome = &TaskOutcome { usage, checkpoint, ..outcome.clone() };
+            let outcome = &TaskOutcome { checkpoint, ..outcome.clone() };
             after.record_outcome(slot, outcome, around.time);
             step.outcomes.push((slot, outcome.clone()));
         };

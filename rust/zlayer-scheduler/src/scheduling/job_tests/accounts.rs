@@ -23,7 +23,7 @@ fn create(rig: &mut Rig, name: &str, user: &str, project: Option<&str>) -> Outco
 }
 
 fn lab(task_ms: u64) -> Rig {
-    let mut rig = Rig::at_level(6, &[], task_ms);
+    let mut rig = Rig::new(&[], task_ms);
     rig.add_node(4, Some(6));
     let project = Box::new(ProjectRecord { user: Some("lab".into()), ..ProjectRecord::new("lab") });
     rig.commit(Command::PutProject { project, if_revision: None });

@@ -1,6 +1,5 @@
 //! Tests of backfill, of expected starts, and of reservations that move.
 
-use zlayer_core::command::Command;
 use zlayer_core::job::{JobSpec, JobVerb, TaskEnd};
 use zlayer_core::service::Spec;
 
@@ -12,7 +11,7 @@ const WEEK: u64 = 7 * 86_400;
 
 /// Make nodes of these sizes. The tasks of a job named `NAME-3` take 3 s; others never end.
 fn cluster(cores: &[u32]) -> Rig {
-    let mut rig = Rig::at_level(7, &[], 0);
+    let mut rig = Rig::new(&[], 0);
     for cores in cores {
         rig.add_node(*cores, Some(7));
     }
@@ -236,7 +235,6 @@ fn nothing_backfills_the_capacity_that_a_service_waits_for() {
 #[test]
 fn only_short_tasks_backfill_ahead_of_an_exclusive_task() {
     let mut rig = cluster(&[4]);
-    rig.commit(Command::RaiseFeatureLevel { to: 8 });
     submit(&mut rig, "first-100", limited(1, 100, array(1)));
     let mut whole = job(1, array(1));
     whole.place.exclusive = true;

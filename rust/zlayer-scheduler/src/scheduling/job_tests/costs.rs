@@ -163,15 +163,6 @@ fn node_removal_reconciles_only_its_services() {
 }
 
 #[test]
-fn all_services_are_reconciled_once_when_volumes_get_identities() {
-    let mut rig = settled(2, 4);
-    assert!(reconcile_due(&mut rig, usize::MAX).is_empty());
-    assert_eq!(rig.commit(Command::RaiseFeatureLevel { to: 6 }), Outcome::Done);
-    assert_eq!(reconcile_due(&mut rig, usize::MAX), ["a", "b", "c"]);
-    assert!(reconcile_due(&mut rig, usize::MAX).is_empty());
-}
-
-#[test]
 fn a_tally_is_kept_until_its_service_changes() {
     let mut rig = settled(2, 4);
     let mut tallies = Tallies::default();

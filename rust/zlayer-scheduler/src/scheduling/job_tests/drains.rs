@@ -59,7 +59,7 @@ fn preview_lists_exactly_the_replicas_that_go_down() {
         (false, true, false, &[]),
         (false, true, true, &[]),
     ] {
-        let mut rig = Rig::at_level(7, &[8], 0);
+        let mut rig = Rig::new(&[8], 0);
         let mut first = quick_service(1);
         let mut pinned = quick_service(1);
         first.update.order = Order::StopFirst;
@@ -86,7 +86,7 @@ fn preview_lists_exactly_the_replicas_that_go_down() {
 fn nodes_that_are_drained_together_share_the_room_that_is_left() {
     // The singleton is on node 1000. It gets the free node only if its own node is drained first.
     for (nodes, down) in [([1_000, 1_001], &[][..]), ([1_001, 1_000], &["single.0"])] {
-        let mut rig = Rig::at_level(7, &[1, 1], 0);
+        let mut rig = Rig::new(&[1, 1], 0);
         rig.roll_out("single", 1, singleton());
         rig.roll_out("web", 1, quick_service(1));
         rig.add_node(1, Some(7));
@@ -105,7 +105,7 @@ fn nodes_that_are_drained_together_share_the_room_that_is_left() {
 
 #[test]
 fn latest_drain_sets_keep_serving_unless_an_earlier_one_was_forced() {
-    let mut rig = Rig::at_level(7, &[1], 0);
+    let mut rig = Rig::new(&[1], 0);
     for keep_serving in [false, true, false] {
         assert_eq!(drain(&mut rig, false, keep_serving), Outcome::Done);
         rig.follow();
@@ -113,12 +113,11 @@ fn latest_drain_sets_keep_serving_unless_an_earlier_one_was_forced() {
     }
     drain(&mut rig, true, false);
     assert!(matches!(drain(&mut rig, false, true), Outcome::Refused { .. }));
-    assert!(matches!(drain(&mut Rig::at_level(6, &[1], 0), false, true), Outcome::Refused { .. }));
 }
 
 #[test]
 fn a_replica_that_was_kept_after_scaling_down_is_listed() {
-    let mut rig = Rig::at_level(7, &[8, 8, 8], 0);
+    let mut rig = Rig::new(&[8, 8, 8], 0);
     rig.roll_out("web", 2, quick_service(1));
     rig.lose(1_000);
     rig.roll_out("web", 1, quick_service(1));

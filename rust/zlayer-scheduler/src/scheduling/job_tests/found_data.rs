@@ -14,7 +14,7 @@ const AWAY: NodeId = 1_000;
 const OTHER: NodeId = 1_001;
 
 fn cluster() -> Rig {
-    let mut rig = Rig::at_level(7, &[], 0);
+    let mut rig = Rig::new(&[], 0);
     assert_eq!([rig.add_node(1, Some(7)), rig.add_node(1, Some(7))], [AWAY, OTHER]);
     rig.tick();
     rig

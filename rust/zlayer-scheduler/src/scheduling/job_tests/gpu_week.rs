@@ -70,7 +70,7 @@ fn draw(seed: u64, load: u64) -> Vec<Submission> {
 
 /// Run the jobs to their end, and return the stranded GPU-hours.
 fn stranded(jobs: &[Submission], affinity: Affinity) -> f64 {
-    let mut rig = Rig { checks_state: false, ..Rig::at_level(6, &[], 0) };
+    let mut rig = Rig { checks_state: false, ..Rig::new(&[], 0) };
     (0..NODES).for_each(|_| _ = rig.add_gpu_node(CORES, GPUS, ""));
     let job_number = |name: &str| name.parse::<usize>().unwrap();
     let times: Vec<u64> = jobs.iter().map(|job| job.takes_ms).collect();

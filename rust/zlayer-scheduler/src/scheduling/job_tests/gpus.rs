@@ -23,7 +23,7 @@ fn affinity(rig: &Rig, name: &str) -> Affinity {
 
 #[test]
 fn small_gpu_tasks_are_packed_to_leave_a_node_for_a_large_one() {
-    let mut rig = Rig::at_level(6, &[], 600_000);
+    let mut rig = Rig::new(&[], 600_000);
     let nodes = [0; 2].map(|_| rig.add_gpu_node(8, 2, ""));
     assert_eq!(start(&mut rig, "first", gpu_job(1, 1)), nodes[0]);
     assert_eq!(start(&mut rig, "cores", gpu_job(7, 0)), nodes[1]);
@@ -33,7 +33,7 @@ fn small_gpu_tasks_are_packed_to_leave_a_node_for_a_large_one() {
 
 #[test]
 fn job_without_gpus_uses_a_gpu_node_only_when_the_others_are_full() {
-    let mut rig = Rig::at_level(6, &[], 600_000);
+    let mut rig = Rig::new(&[], 600_000);
     let card = rig.add_gpu_node(4, 2, "");
     let plain = rig.add_gpu_node(4, 0, "");
     let nodes = ["a", "b", "c"].map(|name| start(&mut rig, name, gpu_job(2, 0)));
@@ -60,7 +60,7 @@ fn a_job_stored_with_spread_keeps_it_until_its_file_changes() {
 
 #[test]
 fn a_job_that_names_zones_is_spread_over_them() {
-    let mut rig = Rig::at_level(6, &[4], 20);
+    let mut rig = Rig::new(&[4], 20);
     let mut spec = gpu_job(1, 1);
     spec.place.over = "zone".into();
     rig.apply("train", spec);
@@ -69,7 +69,7 @@ fn a_job_that_names_zones_is_spread_over_them() {
 
 #[test]
 fn a_selector_finds_the_model_of_a_nodes_gpus() {
-    let mut rig = Rig::at_level(6, &[], 600_000);
+    let mut rig = Rig::new(&[], 600_000);
     let mut spec = gpu_job(1, 1);
     let nodes = ["T4", "L40S"].map(|model| rig.add_gpu_node(4, 1, model));
     spec.place.selector = "zlayer.io/gpu-model=L40S".parse().unwrap();
@@ -80,7 +80,7 @@ fn a_selector_finds_the_model_of_a_nodes_gpus() {
 
 #[test]
 fn oversized_run_reports_node_size_rather_than_quota() {
-    let mut rig = Rig::at_level(6, &[], 600_000);
+    let mut rig = Rig::new(&[], 600_000);
     (0..2).for_each(|_| _ = rig.add_gpu_node(4, 2, ""));
     let quota = Quota { devices: [("gpu".into(), 3_000)].into(), ..Quota::default() };
     let project = Box::new(ProjectRecord { quota, ..ProjectRecord::new("lab") });

@@ -42,7 +42,7 @@ fn hostnames(rig: &Rig) -> Vec<Option<String>> {
 #[test]
 fn a_slot_keeps_its_host_name_which_moves_to_the_successor_once_that_serves() {
     const NAME: &str = "web-0-d9bc91";
-    let mut rig = cluster_at(7);
+    let mut rig = cluster_at(9);
     rig.roll_out("client", 1, member("shop", Some(B)));
     rig.roll_out("web", 1, named(None));
     rig.request("web", ServiceVerb::Restart).unwrap();
@@ -56,7 +56,7 @@ fn a_slot_keeps_its_host_name_which_moves_to_the_successor_once_that_serves() {
 
 #[test]
 fn generated_host_names_are_distinct_dns_labels() {
-    let mut rig = cluster_at(7);
+    let mut rig = cluster_at(9);
     let long = "x".repeat(62);
     for name in ["a_b", "a.b", "a-b", &format!("{long}1"), &format!("{long}2")] {
         rig.roll_out(name, 2, named(None));
@@ -139,7 +139,7 @@ fn a_replica_with_a_new_volume_is_warned_before_it_loses_its_slots_name() {
 
 #[test]
 fn an_invalid_or_taken_host_name_is_refused() {
-    let mut rig = cluster_at(8);
+    let mut rig = cluster_at(9);
     rig.apply("queue", named(Some("mq")));
     for (name, hostname, expected) in [
         ("new", Some("MQ"), "hostname: MQ is a name of service queue"),

@@ -1,8 +1,9 @@
 //! Tests that an interrupted task never counts as succeeded, and restarts under a higher fence.
 
+use serde_json::Value;
 use zlayer_core::command::Command;
 use zlayer_core::events::record::EventKind;
-use zlayer_core::job::{JobSpec, JobVerb, RunState, TaskEnd};
+use zlayer_core::job::{JobSpec, JobVerb, RunRecord, RunState, TaskEnd};
 use zlayer_core::schedule::{Overlap, Schedule};
 use zlayer_core::time::UnixMs;
 
@@ -86,28 +87,41 @@ fn a_success_that_an_old_worker_reported_before_the_stop_counts() {
 
 #[test]
 fn a_cancelled_run_is_cancelled_though_its_task_had_just_succeeded() {
-    for (level, state) in [(5, RunState::Cancelled), (4, RunState::Succeeded)] {
-        let mut rig = Rig::at_level(level, &[1], 100);
-        rig.apply("fit", job(1, array(1)));
-        rig.pass(40);
-        rig.now += 100;
-        rig.request_job("fit", JobVerb::Cancel { run: None }).unwrap();
-        let run = rig.finish("fit", 500);
-        assert_eq!((run.state(), run.succeeded), (state, 1), "a log of level 4 replays as it did");
-    }
+    let mut rig = Rig::new(&[1], 100);
+    rig.apply("fit", job(1, array(1)));
+    rig.pass(40);
+    rig.now += 100;
+    rig.request_job("fit", JobVerb::Cancel { run: None }).unwrap();
+    let run = rig.finish("fit", 500);
+    assert_eq!((run.state(), run.succeeded), (RunState::Cancelled, 1));
+    let without_history = RunRecord { history: None, ..run };
+    assert_eq!(without_history.state(), RunState::Succeeded, "as the totals of level 4 counted it");
+}
+
+/// Remove a key from all objects in a document, and return whether any had it.
+fn remove_key(document: &mut Value, key: &str) -> bool {
+    let (had_key, children): (bool, Vec<&mut Value>) = match document {
+        Value::Object(fields) => (fields.remove(key).is_some(), fields.values_mut().collect()),
+        Value::Array(items) => (false, items.iter_mut().collect()),
+        _ => return false,
+    };
+    children.into_iter().fold(had_key, |found, child| remove_key(child, key) || found)
 }
 
 #[test]
-fn history_is_stored_only_from_level_5_and_runs_survive_the_upgrade() {
-    let mut rig = Rig::at_level(4, &[1, 1], 100);
+fn a_run_from_before_histories_is_finished() {
+    let mut rig = Rig::new(&[1, 1], 100);
     rig.program = Box::new(|start| {
         (100, if start.attempt == 1 { TaskEnd::Exit(1) } else { TaskEnd::Succeeded })
     });
     rig.apply("work", job(1, JobSpec { retries: 1, ..array(20) }));
     rig.pass(1_000);
     assert!(rig.run("work").retried > 0);
-    assert!(!serde_json::to_string(&rig.state).unwrap().contains("history"));
-    rig.commit(Command::RaiseFeatureLevel { to: 5 });
+    // Releases before level 5 stored runs without their histories.
+    let mut stored = serde_json::to_value(&rig.state).unwrap();
+    assert!(remove_key(&mut stored, "history"));
+    rig.state = serde_json::from_value(stored).unwrap();
+    rig.fail_over(true);
     assert_eq!(rig.finish("work", 20_000).state(), RunState::Succeeded);
     assert_eq!(rig.starts.len(), 40);
 }

@@ -1,11 +1,12 @@
 //! Tests of runs and versions that wait for their needs, and of the addresses of needed services.
 
 use zlayer_core::command::Command;
+use zlayer_core::feature_level::MAX;
 use zlayer_core::job::{JobSpec, JobVerb, RunState, TaskEnd};
 use zlayer_core::node::container_support::ContainerSupport;
 use zlayer_core::resources::PortDemand;
 use zlayer_core::schedule::Schedule;
-use zlayer_core::service::{Run, ServiceRecord, ServiceVerb, Spec};
+use zlayer_core::service::{REPAIRS_LEVEL, Run, ServiceRecord, ServiceVerb, Spec};
 use zlayer_core::time::MonoMs;
 
 use super::rig::{Rig, array, job};
@@ -31,7 +32,11 @@ fn server(needs: &[&str], release: u32) -> Spec {
 }
 
 fn cluster() -> Rig {
-    let mut rig = Rig::new(&[4, 4], 200);
+    cluster_at(MAX)
+}
+
+fn cluster_at(level: u32) -> Rig {
+    let mut rig = Rig::at_level(level, &[4, 4], 200);
     rig.tick();
     rig
 }
@@ -204,7 +209,7 @@ fn failed_release_cancels_dependent_jobs_but_not_one_off_commands() {
 
 #[test]
 fn moving_a_needed_service_restarts_its_address_users_once() {
-    let mut rig = cluster();
+    let mut rig = cluster_at(REPAIRS_LEVEL - 1);
     release(&mut rig, 1);
     let mut overriding = server(&["db"], 1);
     overriding
@@ -227,7 +232,7 @@ fn moving_a_needed_service_restarts_its_address_users_once() {
 
 #[test]
 fn a_move_restarts_a_container_that_knows_the_service_only_by_its_name() {
-    let mut rig = cluster();
+    let mut rig = cluster_at(REPAIRS_LEVEL - 1);
     for id in rig.state.nodes().map(|node| node.id).collect::<Vec<_>>() {
         let mut inventory = rig.state.node(id).unwrap().inventory.clone();
         if let Some(inventory) = &mut inventory {

@@ -37,7 +37,7 @@ pub(super) fn announce(rig: &mut Rig, node_id: NodeId, change: fn(&mut NodeNetwo
 }
 
 fn cluster() -> Rig {
-    cluster_at(7)
+    cluster_at(9)
 }
 
 pub(super) fn cluster_at(level: FeatureLevel) -> Rig {

@@ -5,7 +5,7 @@ use zlayer_core::job::{JobSpec, JobVerb, RunState, TaskEnd};
 use super::rig::{Rig, array, gang, job};
 
 fn running(tasks: JobSpec) -> Rig {
-    let mut rig = Rig::at_level(8, &[1, 1], 1_000);
+    let mut rig = Rig::new(&[1, 1], 1_000);
     rig.apply("a", job(1, JobSpec { requeue: false, ..tasks }));
     rig.pass(200);
     rig

@@ -22,7 +22,7 @@ fn a_waiting_job_follows_the_labels_of_a_node() {
         (r#"{"gpu_type": "nvidia_rtx3090"}"#, "gpu", "RTX-3080", "GeForce-RTX-3090", "GPU type"),
     ];
     for (traits, key, unsuited, suited, reason) in cases {
-        let mut rig = Rig::at_level(8, &[], 100);
+        let mut rig = Rig::new(&[], 100);
         let node_id = rig.add_node(1, Some(5));
         let label = |value: &str| Command::SetLabels {
             node_id,

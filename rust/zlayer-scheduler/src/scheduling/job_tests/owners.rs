@@ -19,8 +19,8 @@ fn put_project(rig: &mut Rig, user: &str) {
     assert_eq!(rig.commit(Command::PutProject { project, if_revision: None }), Outcome::Done);
 }
 
-fn lab(level: u32, task_ms: u64) -> Rig {
-    let mut rig = Rig::at_level(level, &[2], task_ms);
+fn lab(task_ms: u64) -> Rig {
+    let mut rig = Rig::new(&[2], task_ms);
     put_project(&mut rig, "lab");
     rig.tick();
     rig
@@ -47,7 +47,7 @@ fn replacing() -> Spec {
 #[test]
 fn keep_runs_counts_per_owner_except_in_the_default_project() {
     for (name, expected) in [("lab..train", &[2, 3, 6][..]), ("train", &[6])] {
-        let mut rig = lab(5, 20);
+        let mut rig = lab(20);
         for (caller, keep_runs) in [(("ada", false), 2), (BOB, 1)] {
             rig.caller = caller;
             rig.apply(name, job(1, JobSpec { keep_runs, ..array(1) }));
@@ -63,7 +63,7 @@ fn keep_runs_counts_per_owner_except_in_the_default_project() {
 
 #[test]
 fn run_keeps_its_own_retention_when_a_one_off_command_reuses_the_name() {
-    let mut rig = lab(5, 20);
+    let mut rig = lab(20);
     rig.apply("lab..train", job(1, JobSpec { keep_for_ms: 3_000, ..array(1) }));
     rig.finish("lab..train", 1_000);
     rig.request_job("lab..train", JobVerb::Trigger).unwrap();
@@ -79,20 +79,18 @@ fn run_keeps_its_own_retention_when_a_one_off_command_reuses_the_name() {
 #[test]
 fn a_schedule_replaces_only_the_runs_of_its_owner() {
     use RunState::{Cancelled, Queued, Running};
-    for (level, expected) in [(6, &[Running, Cancelled, Queued][..]), (5, &[Running])] {
-        let mut rig = lab(level, 60_000);
-        rig.apply("lab..train", job(1, array(1)));
-        rig.pass(200);
-        rig.caller = BOB;
-        rig.apply("lab..train", replacing());
-        rig.pass(2_200);
-        assert_eq!(states(&rig, "lab..train"), expected, "level {level}");
-    }
+    let mut rig = lab(60_000);
+    rig.apply("lab..train", job(1, array(1)));
+    rig.pass(200);
+    rig.caller = BOB;
+    rig.apply("lab..train", replacing());
+    rig.pass(2_200);
+    assert_eq!(states(&rig, "lab..train"), [Running, Cancelled, Queued]);
 }
 
 #[test]
 fn a_run_that_a_colleague_waits_for_is_cancelled_only_by_force() {
-    let mut rig = lab(5, 60_000);
+    let mut rig = lab(60_000);
     rig.apply("lab..prep", job(1, array(1)));
     rig.apply("lab..train", needing("prep"));
     rig.caller = BOB;
@@ -113,7 +111,7 @@ fn a_run_that_a_colleague_waits_for_is_cancelled_only_by_force() {
 
 #[test]
 fn a_run_waits_for_the_successor_of_a_run_that_a_colleagues_schedule_replaces() {
-    let mut rig = lab(6, 60_000);
+    let mut rig = lab(60_000);
     rig.apply("lab..prep", replacing());
     rig.pass(1_200);
     rig.caller = BOB;
@@ -140,7 +138,8 @@ fn new_secret_keeps_the_job_owner_and_skips_outdated_versions() {
             other => panic!("{other:?}"),
         }
     };
-    let mut rig = lab(6, 20);
+    let mut rig = Rig::at_level(9, &[2], 20); // From level 10, a new secret makes no version.
+    put_project(&mut rig, "lab");
     put(&mut rig, 1);
     let env_from_secret = [("KEY".to_owned(), "key".to_owned())].into();
     let task = Spec { env_from_secret, ..job(0, array(1)) };
@@ -156,17 +155,15 @@ fn new_secret_keeps_the_job_owner_and_skips_outdated_versions() {
 }
 
 #[test]
-fn preemption_is_an_event_from_level_6() {
-    for (level, expected) in [(6, 1), (5, 0)] {
-        let mut rig = lab(level, 60_000);
-        rig.apply("low", job(1, JobSpec { preemptible: true, ..array(2) }));
-        rig.apply("urgent", job(2, JobSpec { priority: 1, ..array(1) }));
-        rig.pass(MIN_RUN_MS + 2_000);
-        assert_eq!(states(&rig, "urgent"), [RunState::Running]);
-        let events = rig.state.events_after(0, usize::MAX).events;
-        let events = events.iter().filter(|event| event.kind == EventKind::RunPreempted);
-        let details: Vec<_> = events.map(|event| (&*event.service, &*event.detail)).collect();
-        let preemption = ("low", "run 1: 2 tasks stopped for a run with a higher priority");
-        assert_eq!(details, vec![preemption; expected]);
-    }
+fn preemption_is_an_event() {
+    let mut rig = lab(60_000);
+    rig.apply("low", job(1, JobSpec { preemptible: true, ..array(2) }));
+    rig.apply("urgent", job(2, JobSpec { priority: 1, ..array(1) }));
+    rig.pass(MIN_RUN_MS + 2_000);
+    assert_eq!(states(&rig, "urgent"), [RunState::Running]);
+    let events = rig.state.events_after(0, usize::MAX).events;
+    let events = events.iter().filter(|event| event.kind == EventKind::RunPreempted);
+    let details: Vec<_> = events.map(|event| (&*event.service, &*event.detail)).collect();
+    let preemption = ("low", "run 1: 2 tasks stopped for a run with a higher priority");
+    assert_eq!(details, [preemption]);
 }

@@ -19,7 +19,7 @@ fn lab() -> ProjectRecord {
 }
 
 fn cluster(project: ProjectRecord, task_ms: u64) -> Rig {
-    let mut rig = Rig::at_level(6, &[8], task_ms);
+    let mut rig = Rig::new(&[8], task_ms);
     assert_eq!(put(&mut rig, project), Outcome::Done);
     rig.tick();
     rig
@@ -145,7 +145,9 @@ fn a_schedule_pauses_under_withdrawn_settings_but_not_under_new_defaults() {
 #[test]
 fn moving_a_needed_service_does_not_restart_outdated_versions() {
     for (is_withdrawn, versions) in [(false, 2), (true, 1)] {
-        let mut rig = cluster(lab(), 20);
+        let mut rig = Rig::at_level(9, &[8], 20); // From level 10, a move makes no version.
+        put(&mut rig, lab());
+        rig.tick();
         let mut db = service();
         db.place.ports.push(PortDemand { name: "sql".into(), port: 0 });
         rig.apply("lab..db", db.clone());
@@ -208,7 +210,6 @@ fn a_task_that_is_stopping_can_be_killed_by_its_owner_or_by_force() {
             assigned.stopping && assigned.lane.as_ref().unwrap().kill
         };
         rig.request_job("lab..a", first).unwrap();
-        rig.commit(Command::RaiseFeatureLevel { to: 7 });
         rig.caller = ("bob", false);
         assert!(rig.request_job("lab..a", kill.clone()).unwrap_err().contains("ada"));
         assert!(!is_killed(&rig));
@@ -225,7 +226,6 @@ fn a_project_makes_new_jobs_preemptible_and_their_limits_hard() {
     let strict = ProjectRecord { hard_limits: true, preemptible: true, ..lab() };
     let mut rig = cluster(lab(), 20);
     rig.apply("lab..earlier", job(1, array(1)));
-    rig.commit(Command::RaiseFeatureLevel { to: 7 });
     assert_eq!(put(&mut rig, strict), Outcome::Done);
     assert_eq!(rig.state.outdated(rig.state.service("lab..earlier").unwrap(), 1), None);
     for (name, spec, expected) in [

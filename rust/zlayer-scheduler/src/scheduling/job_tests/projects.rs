@@ -80,7 +80,6 @@ fn an_image_chooses_its_user_only_in_a_project_without_an_account() {
         Spec { image: Some(image.into()), user: Some(user.into()), ..plain() }
     };
     let mut rig = cluster();
-    rig.commit(Command::RaiseFeatureLevel { to: 8 });
     for (name, user, is_of_image) in [("red-2..a", "101:101", true), ("red..a", "red", false)] {
         // What the client claims does not count.
         rig.apply(name, in_image(user, !is_of_image));

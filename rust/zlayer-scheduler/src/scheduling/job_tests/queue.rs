@@ -135,7 +135,7 @@ fn later_run_does_not_wait_for_a_lane_that_the_gang_can_preempt() {
 
 #[test]
 fn a_retry_and_a_new_task_do_not_both_take_the_one_core_that_a_gang_leaves() {
-    let mut rig = Rig::at_level(7, &[3], 0);
+    let mut rig = Rig::new(&[3], 0);
     rig.program =
         Box::new(|start| (if start.job == "urgent" { 100 } else { 3_600_000 }, TaskEnd::Succeeded));
     rig.apply("long", job(3, JobSpec { priority: -1, ..array(1) }));

@@ -22,7 +22,7 @@ struct Site {
 impl Site {
     /// Run `front` on node A, in the network `shop`.
     fn new() -> Self {
-        let mut site = Self { rig: cluster_at(8), blocked: None, frozen: None };
+        let mut site = Self { rig: cluster_at(9), blocked: None, frozen: None };
         site.run("front", 1, member("shop", Some(A)));
         site
     }
@@ -137,10 +137,9 @@ fn resume_overrides_one_change_and_a_rollback_needs_no_override() {
 }
 
 #[test]
-fn older_workers_a_held_level_and_other_networks_hold_up_nothing() {
-    for (level, worker_level, network) in [(8, 7, "shop"), (7, 8, "shop"), (8, 8, "wiki")] {
-        let mut site =
-            Site { rig: mixed_cluster(level, worker_level), blocked: None, frozen: None };
+fn older_workers_and_other_networks_hold_up_nothing() {
+    for (worker_level, network) in [(7, "shop"), (8, "wiki")] {
+        let mut site = Site { rig: mixed_cluster(9, worker_level), blocked: None, frozen: None };
         site.run("front", 1, member(network, Some(A)));
         site.run("web", 1, member("shop", Some(B)));
         site.kill_daemon(A);

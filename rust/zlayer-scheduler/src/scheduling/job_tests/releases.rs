@@ -34,16 +34,10 @@ pub(super) fn service(tag: &str) -> Spec {
     tagged(spec, tag, &[])
 }
 
-fn cluster() -> Rig {
-    let mut rig = Rig::at_level(6, &[], 200);
+pub(super) fn cluster() -> Rig {
+    let mut rig = Rig::new(&[], 200);
     rig.add_node(8, Some(6));
     rig.tick();
-    rig
-}
-
-pub(super) fn newest_cluster() -> Rig {
-    let mut rig = cluster();
-    rig.commit(Command::RaiseFeatureLevel { to: 7 });
     rig
 }
 
@@ -526,7 +520,7 @@ fn source_file_is_stored_on_the_service_and_not_on_its_versions() {
 
 #[test]
 fn a_restore_skips_the_numbers_that_lost_releases_may_have_had() {
-    let mut rig = newest_cluster();
+    let mut rig = cluster();
     release_both(&mut rig, "1", "1");
     rig.state = rig.state.clone().resumed(1, UnixMs(rig.now)).unwrap();
     rig.entries = rig.state.entry_index();
@@ -541,7 +535,7 @@ fn a_restore_skips_the_numbers_that_lost_releases_may_have_had() {
 #[test]
 fn release_that_scales_up_from_zero_succeeds_only_if_its_replicas_are_healthy() {
     for (tag, succeeds) in [("1", true), ("broken", false)] {
-        let mut rig = newest_cluster();
+        let mut rig = cluster();
         for replicas in [Some(0), Some(2)] {
             let declarations =
                 vec![Declaration { name: "api".into(), replicas, spec: Box::new(service(tag)) }];
@@ -561,7 +555,7 @@ fn release_that_scales_up_from_zero_succeeds_only_if_its_replicas_are_healthy() 
 
 #[test]
 fn stopping_a_service_does_not_make_its_release_succeed() {
-    let mut rig = newest_cluster();
+    let mut rig = cluster();
     release_both(&mut rig, "1", "1");
     begin(&mut rig, &[("api", service("broken"))]);
     rig.request("api", ServiceVerb::Stop).unwrap();

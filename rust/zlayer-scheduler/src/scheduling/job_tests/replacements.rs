@@ -15,8 +15,8 @@ fn nodes(rig: &Rig) -> Vec<NodeId> {
 }
 
 /// Start a singleton, and drain its node with `--keep-serving`. Return the cluster and that node.
-fn drained_singleton(level: u32) -> (Rig, NodeId) {
-    let mut rig = Rig::at_level(level, &[4, 4], 200);
+fn drained_singleton() -> (Rig, NodeId) {
+    let mut rig = Rig::at_level(REPLACEMENTS_LEVEL, &[4, 4], 200);
     rig.tick();
     let mut spec = Spec { singleton: true, ..quick_service(1) };
     spec.update.healthy_for_ms = 1_000;
@@ -106,7 +106,7 @@ fn fail_elsewhere(rig: &mut Rig, seat: NodeId) {
 
 #[test]
 fn a_drain_that_keeps_serving_ends_once_the_successor_is_proven() {
-    let (mut rig, seat) = drained_singleton(REPLACEMENTS_LEVEL);
+    let (mut rig, seat) = drained_singleton();
     rig.pass(600);
     assert!(nodes(&rig).len() == 1 && nodes(&rig) != [seat]);
     assert_eq!(rig.state.replicas_left_on(seat), 1);
@@ -118,7 +118,7 @@ fn a_drain_that_keeps_serving_ends_once_the_successor_is_proven() {
 #[test]
 fn a_failed_move_returns_and_is_not_repeated_through_an_election_at_any_moment() {
     for election in 0..20 {
-        let (mut rig, seat) = drained_singleton(REPLACEMENTS_LEVEL);
+        let (mut rig, seat) = drained_singleton();
         fail_elsewhere(&mut rig, seat);
         let first_fence = rig.state.last_fence();
         for tick in 0..200 {
@@ -131,18 +131,6 @@ fn a_failed_move_returns_and_is_not_repeated_through_an_election_at_any_moment()
         assert_eq!(nodes(&rig), [seat], "election at tick {election}");
         assert_eq!(rig.state.last_fence(), first_fence + 2, "election at tick {election}");
     }
-}
-
-#[test]
-fn at_a_lower_level_a_failed_move_returns_and_nothing_is_stored() {
-    let (mut rig, seat) = drained_singleton(REPLACEMENTS_LEVEL - 1);
-    fail_elsewhere(&mut rig, seat);
-    let first_fence = rig.state.last_fence();
-    for _ in 0..200 {
-        rig.tick();
-        assert!(rig.state.service("web").unwrap().replacements.is_empty());
-    }
-    assert_eq!((nodes(&rig), rig.state.last_fence()), (vec![seat], first_fence + 2));
 }
 
 #[test]

@@ -22,7 +22,7 @@ fn command() -> Spec {
 }
 
 fn rig() -> Rig {
-    Rig::at_level(RESULTS_LEVEL, &[1], 100)
+    Rig::new(&[1], 100)
 }
 
 fn model(rig: &Rig) -> LeftFiles {
@@ -146,7 +146,7 @@ fn left_files_are_accepted_only_from_the_lanes_node() {
 
 #[test]
 fn blocked_task_is_an_alarm_while_it_is_blocked() {
-    let mut rig = Rig::at_level(RESULTS_LEVEL, &[1], 60_000);
+    let mut rig = Rig::new(&[1], 60_000);
     rig.apply("train", command());
     rig.pass(200);
     let node = rig.run("train").traces[0].node;

@@ -11,7 +11,7 @@ const RETRY: JobVerb = JobVerb::Retry { run: None };
 
 /// Make a cluster whose workers store outputs and checkpoints.
 fn cluster(nodes: usize) -> Rig {
-    let mut rig = Rig::at_level(RESUME_LEVEL, &[], 200);
+    let mut rig = Rig::new(&[], 200);
     for _ in 0..nodes {
         rig.add_node(4, Some(RESUME_LEVEL));
     }
@@ -109,7 +109,7 @@ fn the_members_of_a_gang_keep_their_checkpoints_until_all_have_succeeded() {
 
 #[test]
 fn checkpoint_needs_a_new_worker_and_excludes_workdir() {
-    let mut rig = Rig::at_level(RESUME_LEVEL, &[4], 200);
+    let mut rig = Rig::new(&[4], 200);
     rig.apply("train", saving(array(1)));
     rig.pass(1_000);
     assert!(rig.starts.is_empty());
@@ -300,16 +300,4 @@ fn a_script_that_retries_each_step_itself_still_works_and_runs_each_once() {
         assert_eq!(order(&rig), "aabc");
         assert!(rig.request_job("c", RETRY).unwrap_err().contains("succeeded"));
     }
-}
-
-#[test]
-fn an_upgrade_revives_nothing_by_itself() {
-    let mut rig = broken_pipeline(Rig::new(&[4], 200));
-    fail(&mut rig, "", &[]);
-    rig.request_job("a", RETRY).unwrap();
-    rig.pass(1_000);
-    rig.commit(zlayer_core::command::Command::RaiseFeatureLevel { to: RESUME_LEVEL });
-    rig.fail_over(true);
-    rig.pass(1_000);
-    assert_eq!(order(&rig), "aa");
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use zlayer_core::command::{Command, Entry, Outcome, Refusal, Transition};
 use zlayer_core::events::record::EventKind;
+use zlayer_core::feature_level::MAX;
 use zlayer_core::job::{JobRecord, JobSpec, JobVerb, RunRecord, TaskEnd};
 use zlayer_core::record::network_report::NetworkReport;
 use zlayer_core::record::{
@@ -78,10 +79,11 @@ pub(super) fn gang(count: u32) -> JobSpec {
 impl Rig {
     /// Make a cluster with a node for each number of cores, on which tasks succeed after `task_ms`.
     pub(super) fn new(cores: &[u32], task_ms: u64) -> Self {
-        Self::at_level(5, cores, task_ms)
+        Self::at_level(MAX, cores, task_ms)
     }
 
-    /// Like [`Rig::new`], with this active feature level.
+    /// Like [`Rig::new`], with this active feature level. No leader schedules below level 9, so
+    /// such a level only serves to write the log of an earlier release.
     pub(super) fn at_level(level: u32, cores: &[u32], task_ms: u64) -> Self {
         let mut rig = Self {
             state: State::new("zl-test".into()),

@@ -75,7 +75,7 @@ fn a_rollback_undoes_the_last_change_of_settings_and_no_more() {
         ("A ? B restart", Returns(1), "A"),
         ("A ? restart 2", Reverses(3), "A"),
     ] {
-        let mut rig = after(6, words);
+        let mut rig = after(9, words);
         rig.fail_over(true);
         rig.pass(200);
         assert_eq!(web(&rig).rollback(), rollback, "{words}");
@@ -92,7 +92,7 @@ fn a_rollback_undoes_the_last_change_of_settings_and_no_more() {
 
 #[test]
 fn second_rollback_is_rejected_and_suggests_an_explicit_version() {
-    let mut rig = after(6, "A B C restart");
+    let mut rig = after(9, "A B C restart");
     carry_out(&mut rig, "back").unwrap();
     for phase in [Phase::Rolling, Phase::Done] {
         assert_eq!(web(&rig).rollout.phase, phase);
@@ -104,7 +104,7 @@ fn second_rollback_is_rejected_and_suggests_an_explicit_version() {
 
 #[test]
 fn rollback_reverses_an_unfinished_restart_or_a_paused_rollback() {
-    let mut rig = after(6, "A B");
+    let mut rig = after(9, "A B");
     carry_out(&mut rig, "restart").unwrap();
     assert_eq!(web(&rig).rollback(), Rollback::Reverses(2));
     carry_out(&mut rig, "1").unwrap();
@@ -114,7 +114,7 @@ fn rollback_reverses_an_unfinished_restart_or_a_paused_rollback() {
 
 #[test]
 fn restarts_do_not_push_out_the_version_before_them() {
-    let rig = after(6, &format!("A B{}", " restart".repeat(VERSIONS_KEPT + 3)));
+    let rig = after(9, &format!("A B{}", " restart".repeat(VERSIONS_KEPT + 3)));
     assert_eq!(web(&rig).rollback(), Rollback::Returns(1));
     assert_eq!(web(&rig).versions.len(), VERSIONS_KEPT + 2);
 }

@@ -6,7 +6,7 @@ use zlayer_core::rollout::Stage;
 use zlayer_core::service::{Route, ServiceVerb, Spec};
 
 use super::releases::{
-    SHOP, begin, newest_cluster, release, release_verb, request_app, running, service, state,
+    SHOP, begin, cluster, release, release_verb, request_app, running, service, state,
 };
 use super::rig::Rig;
 use crate::scheduling::ApplicationVerb;
@@ -22,7 +22,7 @@ fn routed(tag: &str, path: &str, middlewares: &[&str]) -> Spec {
 }
 
 fn with_web() -> Rig {
-    let mut rig = newest_cluster();
+    let mut rig = cluster();
     release(&mut rig, &[("web", routed("1", "/", &[]))]);
     rig
 }
@@ -77,7 +77,7 @@ fn a_route_stays_if_its_new_service_fails() {
 
 #[test]
 fn services_that_swap_routes_do_not_wait_for_each_other() {
-    let mut rig = newest_cluster();
+    let mut rig = cluster();
     release(&mut rig, &[("a", routed("1", "/a", &[])), ("b", routed("1", "/b", &[]))]);
     release(&mut rig, &[("a", routed("2", "/b", &[])), ("b", routed("2", "/a", &[]))]);
     assert_eq!((state(&rig), &*running(&rig)), (&ReleaseState::Succeeded, "a=2 b=2"));
@@ -105,7 +105,7 @@ fn changes_that_remove_a_paths_middleware_are_warned_about() {
         (ServiceVerb::Stop, false),
     ];
     for (verb, is_exposed) in cases {
-        let mut rig = newest_cluster();
+        let mut rig = cluster();
         rig.apply("web", routed("1", "/", &["zip@file"]));
         for spec in [service("1"), routed("2", "/admin", &["staff", "zip"])] {
             rig.apply("admin", spec);

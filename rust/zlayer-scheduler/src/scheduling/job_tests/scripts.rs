@@ -30,7 +30,7 @@ fn needs_end_decides_whether_a_dependent_run_starts() {
         (Some(JobVerb::Cancel { run: None }), NeededEnd::Failure, Succeeded),
         (Some(JobVerb::Remove), NeededEnd::Any, Succeeded),
     ] {
-        let mut rig = Rig::at_level(6, &[], 0);
+        let mut rig = Rig::new(&[], 0);
         rig.add_node(2, Some(6));
         rig.program =
             Box::new(|start| (if start.job == "prep" { 1_000 } else { 0 }, TaskEnd::Succeeded));
@@ -48,7 +48,7 @@ fn needs_end_decides_whether_a_dependent_run_starts() {
 
 #[test]
 fn job_secret_is_private_to_its_owner_and_removed_with_the_job() {
-    let mut rig = Rig::at_level(6, &[1], 20);
+    let mut rig = Rig::new(&[1], 20);
     assert!(put(&mut rig, "own", 1, true) && put(&mut rig, "own", 1, true));
     assert!(put(&mut rig, "lost", 1, true) && put(&mut rig, "plain", 1, false));
     assert!(!put(&mut rig, "own", 2, false) && !put(&mut rig, "plain", 2, true));
@@ -69,7 +69,7 @@ fn job_secret_is_private_to_its_owner_and_removed_with_the_job() {
 
 #[test]
 fn shared_job_secret_is_removed_with_the_last_job() {
-    let mut rig = Rig::at_level(7, &[1], 20);
+    let mut rig = Rig::new(&[1], 20);
     let spec = Spec { env_from_secret: [("ALL".into(), "own".into())].into(), ..job(1, array(1)) };
     for name in ["first", "second"] {
         assert!(put(&mut rig, "own", 1, true));
@@ -86,7 +86,7 @@ fn shared_job_secret_is_removed_with_the_last_job() {
 
 #[test]
 fn tasks_stay_on_listed_nodes_and_do_not_block_other_nodes() {
-    let mut rig = Rig::at_level(7, &[2, 2, 2], 60_000);
+    let mut rig = Rig::new(&[2, 2, 2], 60_000);
     let mut spread = job(1, gang(2));
     let mut barred = job(2, array(1));
     spread.place.nodes = [1_001, 1_002].into();

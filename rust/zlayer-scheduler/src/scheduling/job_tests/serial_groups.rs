@@ -23,7 +23,7 @@ fn order(rig: &Rig) -> Vec<&str> {
 
 #[test]
 fn a_singleton_waits_for_its_owners_earlier_scripts_of_that_name() {
-    let mut rig = Rig::at_level(8, &[8], 500);
+    let mut rig = Rig::new(&[8], 500);
     rig.apply("9", script(job(1, array(1))));
     rig.apply("8", script(member()));
     rig.apply("7", script(member()));
@@ -37,7 +37,7 @@ fn a_singleton_waits_for_its_owners_earlier_scripts_of_that_name() {
 
 #[test]
 fn a_member_that_needs_a_younger_one_does_not_block_it() {
-    let mut rig = Rig::at_level(8, &[8], 200);
+    let mut rig = Rig::new(&[8], 200);
     let mut nightly = member();
     nightly.job.as_mut().unwrap().schedule = serde_json::from_str(
         r#"{"cron": "@daily", "zone": "UTC", "overlap": "skip", "catch_up_ms": 1000}"#,
@@ -53,7 +53,7 @@ fn a_member_that_needs_a_younger_one_does_not_block_it() {
 
 #[test]
 fn a_long_chain_costs_a_few_entries_for_each_job() {
-    let mut rig = Rig::at_level(8, &[8], 20);
+    let mut rig = Rig::new(&[8], 20);
     for number in 0..50 {
         rig.apply(&number.to_string(), member());
     }
@@ -64,8 +64,8 @@ fn a_long_chain_costs_a_few_entries_for_each_job() {
 #[test]
 fn a_job_that_never_ran_is_a_failure_but_not_an_own_failure() {
     let cases = [
-        (8, NeededEnd::Failure, false, RunState::Succeeded),
-        (8, NeededEnd::OwnFailure, false, RunState::Cancelled),
+        (9, NeededEnd::Failure, false, RunState::Succeeded),
+        (9, NeededEnd::OwnFailure, false, RunState::Cancelled),
         (7, NeededEnd::Failure, true, RunState::Cancelled),
     ];
     for (level, end, is_script, expected) in cases {
@@ -93,7 +93,7 @@ proptest! {
 
     #[test]
     fn members_never_overlap_and_all_end(steps in prop::collection::vec((0..12_u8, 0..5_u8), 0..60)) {
-        let mut rig = Rig::at_level(8, &[8], 3 * TICK);
+        let mut rig = Rig::new(&[8], 3 * TICK);
         let runs = |rig: &Rig| -> Vec<bool> {
             let jobs = rig.state.services_after("").flat_map(|service| &service.job);
             jobs.flat_map(|job| job.unfinished().map(|(_, run)| run.started_ms.is_some())).collect()

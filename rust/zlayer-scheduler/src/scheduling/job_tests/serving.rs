@@ -16,7 +16,7 @@ fn facts(rig: &mut Rig) -> ServiceFacts {
 #[test]
 fn a_replica_out_of_contact_serves_only_through_an_announced_restart() {
     for restarting in [false, true] {
-        let mut rig = Rig::at_level(7, &[1], 0);
+        let mut rig = Rig::new(&[1], 0);
         rig.roll_out("web", 1, quick_service(1));
         let report = NodeReport { restarting, ..rig.report_of(1_000) };
         let now = rig.follow();
@@ -35,12 +35,14 @@ fn a_replica_out_of_contact_serves_only_through_an_announced_restart() {
 fn new_leader_does_not_mistake_a_restart_after_a_reboot_for_a_first_start() {
     // With the longer time, the first rollout has not ended.
     for healthy_for_ms in [0, 10_000] {
-        let mut rig = Rig::at_level(7, &[1], 0);
+        let mut rig = Rig::new(&[1], 0);
         let mut spec = Box::new(quick_service(1));
         spec.update.healthy_for_ms = healthy_for_ms;
         rig.request("web", ServiceVerb::Apply { replicas: Some(1), spec }).unwrap();
         rig.pass(400);
         assert_eq!(facts(&mut rig).serving, 1);
+        rig.set_liveness(1_000, Liveness::Suspect, Reason::ConnectionLost);
+        rig.set_liveness_with_incarnation(1_000, Liveness::Ready, Reason::SessionOpened, 2);
         rig.fail_over(true);
         let fence = rig.state.last_fence();
         let status =
@@ -55,7 +57,7 @@ fn new_leader_does_not_mistake_a_restart_after_a_reboot_for_a_first_start() {
 
 #[test]
 fn surplus_replica_serves_but_its_service_is_degraded_and_not_done() {
-    let mut rig = Rig::at_level(7, &[1, 1], 0);
+    let mut rig = Rig::new(&[1, 1], 0);
     rig.roll_out("web", 2, quick_service(1));
     let scaled =
         ServiceRecord { wanted: 1, ..ServiceRecord::clone(rig.state.service("web").unwrap()) };
@@ -115,7 +117,7 @@ fn a_new_replica_is_not_proven_while_its_last_probe_has_failed() {
 
 #[test]
 fn a_crash_looping_replica_does_not_justify_the_stop_of_the_only_serving_one() {
-    let mut rig = Rig::at_level(8, &[2], 0);
+    let mut rig = Rig::new(&[2], 0);
     rig.roll_out("web", 2, quick_service(1));
     let looping = rig.state.service("web").unwrap().slots[&0].replicas[0].fence;
     crash_loop(&mut rig, looping, 6);
@@ -128,7 +130,7 @@ fn a_crash_looping_replica_does_not_justify_the_stop_of_the_only_serving_one() {
 #[test]
 fn a_new_leader_tells_a_first_start_from_a_start_after_a_reboot() {
     for has_rebooted in [false, true] {
-        let mut rig = Rig::at_level(8, &[1], 0);
+        let mut rig = Rig::new(&[1], 0);
         let spec = Box::new(quick_service(1));
         rig.request("web", ServiceVerb::Apply { replicas: Some(1), spec }).unwrap();
         rig.fail_over(true);
@@ -149,7 +151,7 @@ fn a_new_leader_tells_a_first_start_from_a_start_after_a_reboot() {
 #[test]
 fn a_manual_rollback_to_a_version_that_crashes_returns_to_the_serving_version() {
     for order in [Order::StartFirst, Order::StopFirst] {
-        let mut rig = Rig::at_level(8, &[4], 0);
+        let mut rig = Rig::new(&[4], 0);
         for tag in ["first", "second"] {
             let mut spec = quick_service(1);
             spec.update.order = order;

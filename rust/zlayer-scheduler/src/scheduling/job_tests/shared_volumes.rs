@@ -16,7 +16,10 @@ use crate::scheduling::Announced;
 
 /// Three nodes, 1000 to 1002, with the labels `n=0` to `n=2`.
 fn cluster(task_ms: u64) -> Rig {
-    let mut rig = Rig::at_level(6, &[], task_ms);
+    with_three_nodes(Rig::new(&[], task_ms))
+}
+
+fn with_three_nodes(mut rig: Rig) -> Rig {
     for number in 0..3 {
         let node_id = rig.add_node(4, Some(6));
         let set = [("n".to_owned(), number.to_string())].into();
@@ -199,7 +202,7 @@ fn job_resumes_when_a_hold_is_not_renewed() {
 
 #[test]
 fn old_worker_gets_no_user_of_a_shared_volume() {
-    let mut rig = Rig::at_level(6, &[4], 0);
+    let mut rig = Rig::new(&[4], 0);
     rig.tick();
     assert_eq!(service("", &["media"]).min_level(), 6);
     rig.request("web", apply(1, service("", &["media"]))).unwrap();
@@ -217,7 +220,8 @@ fn service_stops_using_a_volume_once_new_secrets_push_out_that_version() {
         let value = SealedSecret { id, key_id, is_text: true, for_job: false, sealed };
         rig.commit(Command::PutSecret { name: "db".into(), value });
     };
-    let mut rig = cluster(0);
+    // From level 10, a new secret makes no version.
+    let mut rig = with_three_nodes(Rig::at_level(9, &[], 0));
     put(&mut rig, 1);
     let env_from_secret = [("PASSWORD".to_owned(), "db".to_owned())].into();
     let last = Spec { env_from_secret, ..service("", &[]) };

@@ -19,7 +19,7 @@ fn requeue(task: u32) -> JobVerb {
 
 /// Start the job `a`, whose tasks take a core and a second each.
 fn running(cores: &[u32], tasks: JobSpec) -> Rig {
-    let mut rig = Rig::at_level(7, cores, 1_000);
+    let mut rig = Rig::new(cores, 1_000);
     rig.apply("a", job(1, tasks));
     rig.pass(200);
     rig
@@ -127,7 +127,7 @@ fn only_a_task_that_had_started_counts_a_restart() {
 #[test]
 fn an_exit_code_requeues_a_task_or_its_gang_after_a_growing_delay() {
     for (tasks, of_other) in [(array(2), vec![0]), (gang(2), vec![0, 1, 2])] {
-        let mut rig = Rig::at_level(7, &[2], 0);
+        let mut rig = Rig::new(&[2], 0);
         rig.program = Box::new(|start| match (start.task, start.restarts) {
             (1, 0 | 1) => (20, TaskEnd::Exit(75)),
             _ => (200, TaskEnd::Succeeded),
@@ -148,7 +148,7 @@ fn an_exit_code_requeues_a_task_or_its_gang_after_a_growing_delay() {
 fn a_gang_that_runs_out_of_memory_fails_whichever_member_ends_first() {
     for (asks_ms, dies_ms) in [(100, 100 + TICK), (100 + TICK, 100), (100, 100)] {
         for dying in [0, 1] {
-            let mut rig = Rig::at_level(7, &[1, 1], 0);
+            let mut rig = Rig::new(&[1, 1], 0);
             rig.program = Box::new(move |start| {
                 let dies = (dies_ms, TaskEnd::OutOfMemory);
                 if start.task == dying { dies } else { (asks_ms, TaskEnd::Exit(75)) }
@@ -163,7 +163,7 @@ fn a_gang_that_runs_out_of_memory_fails_whichever_member_ends_first() {
 
 #[test]
 fn cancelled_task_stays_cancelled_when_its_run_is_revived() {
-    let mut rig = Rig::at_level(7, &[1], 0);
+    let mut rig = Rig::new(&[1], 0);
     rig.program = Box::new(|_| (500, TaskEnd::Exit(1)));
     rig.apply("a", job(1, array(1)));
     rig.apply("next", Spec { needs: vec!["a".into()], ..job(1, array(3)) });
@@ -179,7 +179,7 @@ fn cancelled_task_stays_cancelled_when_its_run_is_revived() {
 
 #[test]
 fn task_that_always_requeues_fails_at_the_limit() {
-    let mut rig = Rig::at_level(7, &[1], 0);
+    let mut rig = Rig::new(&[1], 0);
     rig.checks_state = false;
     rig.program = Box::new(|_| (0, TaskEnd::Exit(75)));
     let mut spec = job(1, JobSpec { requeue_on: vec![75], ..array(1) });
@@ -216,7 +216,7 @@ fn a_run_waits_only_for_the_tasks_that_it_needs() {
         ([1, 2], Some(NeededEnd::Any), Queued),
         ([3, 3], None, Cancelled),
     ] {
-        let mut rig = Rig::at_level(7, &[], 0);
+        let mut rig = Rig::new(&[], 0);
         rig.add_node(3, Some(6));
         rig.program = Box::new(|start| match start.task {
             0 => (500, TaskEnd::Succeeded),
@@ -234,7 +234,7 @@ fn a_run_waits_only_for_the_tasks_that_it_needs() {
 
 #[test]
 fn a_failure_that_may_be_excused_does_not_decide_a_need() {
-    let mut rig = Rig::at_level(7, &[2], 0);
+    let mut rig = Rig::new(&[2], 0);
     rig.program = Box::new(|start| (if start.task == 0 { 0 } else { 2_000 }, TaskEnd::Exit(1)));
     rig.apply("a", job(1, JobSpec { retries: 1, ..array(2) }));
     rig.apply("next", after_tasks([0, 0], None));
@@ -245,7 +245,7 @@ fn a_failure_that_may_be_excused_does_not_decide_a_need() {
 
 #[test]
 fn a_job_can_need_a_thousand_others() {
-    let mut rig = Rig::at_level(7, &[1], 0);
+    let mut rig = Rig::new(&[1], 0);
     rig.checks_state = false;
     let mut needs: Vec<String> = (0..1_000).map(|number| number.to_string()).collect();
     for name in &needs {
@@ -268,7 +268,7 @@ proptest! {
     fn every_task_succeeds_unless_it_is_cancelled_whatever_happens_between(
         actions in prop::collection::vec((0..5u8, 0..27u32, 0..4u32, 0..200u64), 1..10),
     ) {
-        let mut rig = Rig::at_level(7, &[2, 2], 0);
+        let mut rig = Rig::new(&[2, 2], 0);
         rig.program = Box::new(|start| match (start.task % 7, start.attempt, start.restarts) {
             (1, 1, _) => (40, TaskEnd::Exit(1)),
             (2, _, 0) => (40, TaskEnd::Exit(75)),

@@ -26,8 +26,8 @@ fn service() -> Spec {
 
 /// Create a cluster whose first worker hangs before it has acknowledged a task. Return that worker
 /// too.
-fn frozen(level: u32, cores: &[u32]) -> (Rig, Worker) {
-    let mut rig = Rig::at_level(level, cores, 1_000);
+fn frozen(cores: &[u32]) -> (Rig, Worker) {
+    let mut rig = Rig::new(cores, 1_000);
     rig.tick();
     let worker = rig.workers.remove(&FIRST).unwrap();
     rig.apply("stuck", job(1, array(1)));
@@ -60,7 +60,7 @@ fn send(rig: &mut Rig, report: &NodeReport) {
 /// Create a cluster with a service on the first node, whose reports the test sends itself. Return
 /// that node's last report too.
 fn serving() -> (Rig, NodeReport) {
-    let mut rig = Rig::at_level(8, &[2, 2], 0);
+    let mut rig = Rig::new(&[2, 2], 0);
     rig.apply("web", service());
     rig.pass(15_000);
     let report = rig.report_of(FIRST);
@@ -70,7 +70,7 @@ fn serving() -> (Rig, NodeReport) {
 
 #[test]
 fn worker_is_stalled_from_30_s_after_an_assignment_until_it_acknowledges_it() {
-    let (mut rig, worker) = frozen(7, &[4, 1]);
+    let (mut rig, worker) = frozen(&[4, 1]);
     rig.pass(29_900);
     assert_eq!(stall(&rig), None);
     rig.pass(3_000);
@@ -84,7 +84,7 @@ fn worker_is_stalled_from_30_s_after_an_assignment_until_it_acknowledges_it() {
 
 #[test]
 fn a_worker_of_a_large_fleet_has_time_to_reconnect_before_it_is_stalled() {
-    let (mut rig, _) = frozen(7, &[4]);
+    let (mut rig, _) = frozen(&[4]);
     rig.checks_state = false;
     // The reconnects of this many workers are spread over 4 s.
     for _ in 0..2_000 {
@@ -112,7 +112,7 @@ fn a_stalled_worker_degrades_the_cluster() {
 
 #[test]
 fn work_waits_for_a_busy_node_and_goes_to_a_stalled_one_only_if_no_other_suits() {
-    let (mut rig, _) = frozen(7, &[8, 1]);
+    let (mut rig, _) = frozen(&[8, 1]);
     rig.pass(33_000);
     rig.apply("small", job(1, array(4)));
     assert_eq!(rig.finish("small", 6_000).state(), RunState::Succeeded);
@@ -126,7 +126,7 @@ fn work_waits_for_a_busy_node_and_goes_to_a_stalled_one_only_if_no_other_suits()
 
 #[test]
 fn a_new_leader_knows_of_a_stall_at_once() {
-    let (mut rig, _) = frozen(7, &[4, 1]);
+    let (mut rig, _) = frozen(&[4, 1]);
     rig.pass(33_000);
     rig.fail_over(true);
     send(&mut rig, &NodeReport::default());
@@ -160,7 +160,7 @@ fn slow_disconnected_embedded_or_progressing_workers_are_not_stalled() {
         }),
     ];
     for (name, arrange) in situations {
-        let (mut rig, _) = frozen(7, &[4]);
+        let (mut rig, _) = frozen(&[4]);
         rig.pass(20_000);
         arrange(&mut rig);
         rig.pass(20_000);
@@ -170,7 +170,7 @@ fn slow_disconnected_embedded_or_progressing_workers_are_not_stalled() {
 
 #[test]
 fn a_pause_of_the_leader_stalls_nobody() {
-    let (mut rig, _) = frozen(7, &[4]);
+    let (mut rig, _) = frozen(&[4]);
     rig.pass(2_000);
     rig.now += 600_000;
     rig.pass(2_000);
@@ -222,7 +222,7 @@ fn each_deferred_deletion_is_one_event_across_failovers() {
 
 #[test]
 fn a_start_that_a_stalled_worker_misses_is_made_elsewhere() {
-    let mut rig = Rig::at_level(7, &[2, 2], 0);
+    let mut rig = Rig::new(&[2, 2], 0);
     rig.tick();
     rig.workers.remove(&FIRST);
     rig.apply("web", service());

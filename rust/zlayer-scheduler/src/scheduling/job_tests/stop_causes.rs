@@ -23,8 +23,8 @@ fn traced(rig: &Rig) -> Vec<Option<StopCause>> {
     rig.run("train").traces.iter().map(|trace| trace.stop_cause).collect()
 }
 
-fn training(level: u32) -> Rig {
-    let mut rig = Rig::at_level(level, &[1, 1], 60_000);
+fn training() -> Rig {
+    let mut rig = Rig::new(&[1, 1], 60_000);
     rig.apply("train", job(1, gang(2)));
     rig.pass(200);
     rig
@@ -45,7 +45,7 @@ fn equal_stop_causes_are_run_length_encoded() {
 
 #[test]
 fn each_member_of_a_gang_has_its_own_cause() {
-    let mut rig = training(7);
+    let mut rig = training();
     rig.drain(1_000, true, true);
     rig.tick();
     rig.fail_over(true);
@@ -62,24 +62,21 @@ fn each_member_of_a_gang_has_its_own_cause() {
 }
 
 #[test]
-fn lost_and_cancelled_tasks_have_causes_from_level_7_on() {
-    for level in [6, 7] {
-        let expected = |causes: [StopCause; 2]| causes.map(|cause| (level == 7).then_some(cause));
-        let mut rig = training(level);
-        rig.lose(1_000);
-        rig.pass(600);
-        assert_eq!(traced(&rig), expected([NodeLost, GangBroken]));
-        let mut rig = training(level);
-        rig.request_job("train", JobVerb::Cancel { run: None }).unwrap();
-        rig.finish("train", 600);
-        assert_eq!(traced(&rig), expected([Cancelled, Cancelled]));
-        assert_eq!(rig.state.service("train").unwrap().has_causes(), level == 7);
-    }
+fn lost_and_cancelled_tasks_have_causes() {
+    let mut rig = training();
+    rig.lose(1_000);
+    rig.pass(600);
+    assert_eq!(traced(&rig), [NodeLost, GangBroken].map(Some));
+    let mut rig = training();
+    rig.request_job("train", JobVerb::Cancel { run: None }).unwrap();
+    rig.finish("train", 600);
+    assert_eq!(traced(&rig), [Cancelled, Cancelled].map(Some));
+    assert!(rig.state.service("train").unwrap().has_causes());
 }
 
 #[test]
 fn tasks_that_finish_have_no_cause_and_no_event() {
-    let mut rig = Rig::at_level(7, &[1], 20);
+    let mut rig = Rig::new(&[1], 20);
     rig.apply("train", job(1, array(3)));
     rig.finish("train", 1_000);
     assert_eq!((traced(&rig), details(&rig)), (vec![None], vec![]));
@@ -87,7 +84,7 @@ fn tasks_that_finish_have_no_cause_and_no_event() {
 
 #[test]
 fn in_mode_static_a_record_loses_its_causes_while_a_node_is_older() {
-    let mut rig = Rig::at_level(7, &[1], 0);
+    let mut rig = Rig::new(&[1], 0);
     rig.roll_out("web", 1, quick_service(1));
     rig.commit(Command::RemoveNode { node_id: 1_000, force: false });
     assert_eq!(rig.state.service("web").unwrap().former[0].stop_cause, Some(NodeRemoved));
@@ -111,7 +108,7 @@ fn a_former_replica_and_its_event_say_why_it_ended() {
         ("replaced", |rig| rig.lose(1_000)),
     ];
     for (name, act) in cases {
-        let mut rig = Rig::at_level(7, &[4], 0);
+        let mut rig = Rig::new(&[4], 0);
         let mut spec = quick_service(1);
         if name == "replaced" {
             spec.disconnect.lost_after_ms = 200;

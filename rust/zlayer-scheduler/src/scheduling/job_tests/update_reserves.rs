@@ -17,7 +17,7 @@ fn database(cores: u32, tag: &str) -> Spec {
 
 /// Run a database of 6 cores on a node of 10, with a waiting task of 6 cores.
 fn database_and_waiting_task() -> Rig {
-    let mut rig = Rig::at_level(8, &[10], HOUR_MS);
+    let mut rig = Rig::new(&[10], HOUR_MS);
     rig.roll_out("db", 1, database(6, "first"));
     rig.pass(6_000);
     rig.apply("report", job(6, array(1)));
@@ -68,7 +68,7 @@ fn the_capacity_is_released_once_the_update_has_succeeded() {
 
 #[test]
 fn a_larger_successor_keeps_its_place_while_its_predecessor_stops() {
-    let mut rig = Rig::at_level(8, &[10], HOUR_MS);
+    let mut rig = Rig::new(&[10], HOUR_MS);
     rig.roll_out("db", 1, database(4, "first"));
     rig.pass(6_000);
     rig.workers.get_mut(&1_000).unwrap().stop_ms = 3_000;

@@ -2,7 +2,7 @@
 
 use zlayer_core::service::{ServiceVerb, Spec, VersionNote, Volume};
 
-use super::releases::{SHOP, newest_cluster, release, release_verb, request_app};
+use super::releases::{SHOP, cluster, release, release_verb, request_app};
 use super::rig::Rig;
 use super::volume_warnings::{database, release_warnings};
 use crate::scheduling::ApplicationVerb;
@@ -47,7 +47,7 @@ fn other_storage_takes_the_place_of_a_volume_only_with_consent() {
     ];
     for (old, new, refused) in changes {
         let refusal = |accepted: &[String]| {
-            let mut rig = newest_cluster();
+            let mut rig = cluster();
             rig.roll_out("db", 1, old.clone());
             apply_refusal(&mut rig, "db", new.clone(), accepted)
         };
@@ -60,7 +60,7 @@ fn other_storage_takes_the_place_of_a_volume_only_with_consent() {
 #[test]
 fn a_shared_volume_is_joined_unasked_only_from_the_same_folder() {
     for (source, is_refused) in [("1a/worker.yaml", false), ("2b/web.yaml", true), ("", true)] {
-        let mut rig = newest_cluster();
+        let mut rig = cluster();
         rig.roll_out("blog", 1, from_file("1a/web.yaml", database(&["_data"])));
         let refusal = apply_refusal(&mut rig, "wiki", from_file(source, database(&["_data"])), &[]);
         assert_eq!(refusal.contains("is used by blog"), is_refused, "{source}: {refusal}");
@@ -69,7 +69,7 @@ fn a_shared_volume_is_joined_unasked_only_from_the_same_folder() {
 
 #[test]
 fn a_release_is_refused_for_a_renamed_database() {
-    let mut rig = newest_cluster();
+    let mut rig = cluster();
     release(&mut rig, &[("db", database(&["data"]))]);
     let refusal = release_refusal(&mut rig, SHOP, &[("postgres", database(&["data"]))]);
     assert!(
@@ -80,7 +80,7 @@ fn a_release_is_refused_for_a_renamed_database() {
 #[test]
 fn an_unused_volume_returns_only_to_its_own_application() {
     for (app, is_refused) in [(SHOP, false), ("blog", true)] {
-        let mut rig = newest_cluster();
+        let mut rig = cluster();
         release(&mut rig, &[("db", database(&["data"]))]);
         release(&mut rig, &[("web", database(&[]))]);
         if is_refused {

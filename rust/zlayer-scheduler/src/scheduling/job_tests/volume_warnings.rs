@@ -1,6 +1,6 @@
 //! Tests of the warnings about volumes that a declaration or a release leaves unused.
 
-use super::releases::{SHOP, newest_cluster, release, release_verb, request_app, service};
+use super::releases::{SHOP, cluster, release, release_verb, request_app, service};
 use super::rig::Rig;
 use crate::scheduling::ApplicationVerb;
 use zlayer_core::service::{Run, ServiceVerb, Spec, Volume};
@@ -70,7 +70,7 @@ fn a_declaration_names_every_volume_that_it_leaves_unused() {
         ),
     ];
     for ((old_replicas, old_volumes), (replicas, volumes), expected) in cases {
-        let mut rig = newest_cluster();
+        let mut rig = cluster();
         rig.roll_out("db", old_replicas, database(old_volumes));
         assert_begin_with(&apply_warnings(&mut rig, replicas, database(volumes)), expected);
     }
@@ -78,7 +78,7 @@ fn a_declaration_names_every_volume_that_it_leaves_unused() {
 
 #[test]
 fn renamed_services_get_the_commands_for_their_own_data() {
-    let mut rig = newest_cluster();
+    let mut rig = cluster();
     let cache = program("redis", &["data"]);
     let database = database(&["data"]);
     release(&mut rig, &[("cache", cache.clone()), ("db", database.clone())]);
@@ -99,7 +99,7 @@ fn renamed_services_get_the_commands_for_their_own_data() {
 
 #[test]
 fn a_release_warns_of_a_rename_without_pruning_and_of_pruning_without_a_rename() {
-    let mut rig = newest_cluster();
+    let mut rig = cluster();
     release(&mut rig, &[("db", database(&["data"]))]);
     let renamed = [("postgres", database(&["data"]))];
     let warnings = release_warnings(&mut rig, SHOP, release_verb(&renamed, false));
@@ -111,7 +111,7 @@ fn a_release_warns_of_a_rename_without_pruning_and_of_pruning_without_a_rename()
 
 #[test]
 fn a_shared_volume_is_unused_only_when_its_last_user_drops_it() {
-    let mut rig = newest_cluster();
+    let mut rig = cluster();
     let with = |volumes| [("web", database(volumes)), ("worker", database(volumes))];
     release(&mut rig, &with(&["_media"]));
     let warnings = release_warnings(&mut rig, SHOP, release_verb(&with(&["_files"]), true));
@@ -129,7 +129,7 @@ fn no_command_copies_the_data_of_another_application() {
         ("data", true, Some("data"), "orders"),
         ("_media", false, Some("_media"), "_pictures"),
     ] {
-        let mut rig = newest_cluster();
+        let mut rig = cluster();
         let name = if is_removed { "db" } else { "posts" };
         release_warnings(&mut rig, "blog", release_verb(&[(name, database(&[blogs]))], true));
         if is_removed {

@@ -33,11 +33,11 @@ fn running() -> (Rig, NodeId) {
 }
 
 #[test]
-fn volume_blocks_a_drain_and_an_update_that_could_not_start() {
+fn a_volume_blocks_a_drain_but_not_an_update() {
     let (mut rig, node) = running();
     rig.drain(node, true, false);
     rig.request("db", apply("two", 1)).unwrap();
-    assert_eq!(settled(&mut rig), [(node, 1)]);
+    assert_eq!(settled(&mut rig), [(node, 2)]);
     assert_eq!(rig.state.volumes_holding(node), ["db.0.data"]);
     rig.drain(node, true, true);
     assert_eq!(settled(&mut rig), []);
@@ -53,16 +53,15 @@ fn a_slot_waits_for_a_removed_node_until_its_volume_is_removed() {
     assert_eq!(settled(&mut rig), [(node, 1)]);
     let refusal = Refusal::VolumeInUse { name: "db.0.data".into() };
     assert_eq!(rig.commit(remove()), Outcome::Refused { refusal });
-    rig.commit(Command::RemoveNode { node_id: node, force: false });
+    rig.commit(Command::RemoveNode { node_id: node, force: true });
     assert_eq!(settled(&mut rig), []);
     assert_eq!(rig.commit(remove()), Outcome::Done);
     assert_ne!(settled(&mut rig)[0].0, node);
 }
 
-/// Create a cluster of level 6 whose worker predates volume identities, as during an upgrade.
+/// Create a cluster whose worker predates volume identities.
 fn upgraded() -> (Rig, NodeId) {
     let (mut rig, node) = running();
-    rig.commit(Command::RaiseFeatureLevel { to: 6 });
     rig.request("db", apply("one", 1)).unwrap();
     settled(&mut rig);
     (rig, node)

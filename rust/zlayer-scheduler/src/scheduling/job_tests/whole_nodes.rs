@@ -28,7 +28,7 @@ fn cores(rig: &Rig, name: &str) -> Vec<u32> {
 
 #[test]
 fn a_task_waits_for_other_tasks_and_gets_what_services_leave_by_then() {
-    let mut rig = Rig::at_level(8, &[], 1_000);
+    let mut rig = Rig::new(&[], 1_000);
     rig.add_gpu_node(8, 2, "A100");
     rig.apply("first", job(1, array(1)));
     rig.apply("whole", exclusive(array(1)));
@@ -49,7 +49,7 @@ fn a_task_waits_for_other_tasks_and_gets_what_services_leave_by_then() {
 #[test]
 fn tasks_take_nodes_of_any_size_including_one_that_joins_later() {
     for tasks in [array(4), gang(3)] {
-        let mut rig = Rig::at_level(8, &[4, 8], 1_000);
+        let mut rig = Rig::new(&[4, 8], 1_000);
         rig.apply("whole", exclusive(tasks));
         rig.add_node(2, Some(5));
         rig.pass(200);
@@ -59,7 +59,7 @@ fn tasks_take_nodes_of_any_size_including_one_that_joins_later() {
 
 #[test]
 fn all_memory_waits_only_for_tasks_with_memory() {
-    let mut rig = Rig::at_level(8, &[], 500);
+    let mut rig = Rig::new(&[], 500);
     let node_id = rig.add_node(4, Some(5));
     let inventory = rig.state.node(node_id).unwrap().inventory.clone();
     let inventory = inventory.map(|known| Inventory { memory_bytes: 8 << 30, ..known });
@@ -77,7 +77,7 @@ fn all_memory_waits_only_for_tasks_with_memory() {
 
 #[test]
 fn whole_nodes_count_towards_the_quota() {
-    let mut rig = Rig::at_level(8, &[16, 4, 4, 4], 500);
+    let mut rig = Rig::new(&[16, 4, 4, 4], 500);
     limit(&mut rig, "red", 9);
     rig.apply("red..a", exclusive(array(5)));
     rig.pass(200);
@@ -94,7 +94,7 @@ fn whole_nodes_count_towards_the_quota() {
 
 #[test]
 fn a_gang_is_rejected_if_too_few_nodes_fit_its_share_of_the_quota() {
-    let mut rig = Rig::at_level(8, &[4, 8, 16], 500);
+    let mut rig = Rig::new(&[4, 8, 16], 500);
     limit(&mut rig, "red", 9);
     let spec = Box::new(exclusive(gang(2)));
     let refusal = rig.request("red..a", ServiceVerb::Apply { replicas: None, spec });
@@ -107,7 +107,7 @@ fn a_gang_is_rejected_if_too_few_nodes_fit_its_share_of_the_quota() {
 
 #[test]
 fn an_exclusive_array_makes_room_for_a_service() {
-    let mut rig = Rig::at_level(8, &[4], 500);
+    let mut rig = Rig::new(&[4], 500);
     rig.apply("whole", exclusive(array(100)));
     rig.roll_out("web", 1, quick_service(1));
     rig.pass(6_000);
@@ -121,7 +121,7 @@ fn an_exclusive_task_preempts_and_is_preempted() {
     for (low, high) in
         [(job(1, low.clone()), exclusive(high.clone())), (exclusive(low), job(1, high))]
     {
-        let mut rig = Rig::at_level(8, &[4], 600_000);
+        let mut rig = Rig::new(&[4], 600_000);
         rig.apply("low", low);
         rig.apply("high", high);
         rig.pass(MIN_RUN_MS + 3_000);

@@ -143,11 +143,10 @@ impl Planner {
             applied_by,
         };
         let verb = request.as_ref().map(|request| &request.verb);
-        let needs = mark_retried(state, &mut service, verb, time)
+        let needs = mark_retried(&mut service, verb, time)
             .and_then(|mark| Ok(mark.into_iter().chain(evaluator.decide(&mut service)?).collect()))
             .map_err(|error| service_refusal(&service.name, error))?;
         let is_suspended = service.job_spec().is_some_and(|job| job.schedule.is_some())
-            && self.fleet.view.has_owners_level
             && state.outdated(&service, service.rollout.target()).is_some();
         let choices = self.fleet.choices(state, &service);
         let replicas_before = state.service(&service.name).map_or(0, |known| known.wanted);
@@ -225,8 +224,6 @@ impl Planner {
                 memory.last_failure = None;
             }
         }
-        let unstored = memory.replacements.clone();
-        service.replacements.extend(unstored.clone());
         memory.skip_overdue(&mut order, now);
         self.fleet.view.order = order;
         self.fleet.view.with_other_work = with_other_work;
@@ -263,14 +260,6 @@ impl Planner {
         // These sets apply only to this service.
         self.fleet.view.held.clear();
         self.fleet.view.withheld.clear();
-        if self.fleet.view.stores_replacements {
-            // The feature level has risen during these replacements.
-            for (slot, replacement) in unstored {
-                change.replacements.entry(slot).or_insert(Some(replacement));
-            }
-        } else {
-            service.change_replacements(&std::mem::take(&mut change.replacements));
-        }
         if has_new_culprit(&service, &change) {
             self.record_culprit(&service, &change);
         }
@@ -393,9 +382,6 @@ impl Planner {
         let has_notes = !needs.is_empty() || !volumes.is_empty();
         if request.is_none() && !has_notes && change.is_empty(&service) && !is_gone {
             memory.rollout = Some(change.rollout);
-            if !self.fleet.view.stores_replacements {
-                memory.replacements = service.replacements;
-            }
             return None;
         }
         memory.in_flight = true;
@@ -403,9 +389,7 @@ impl Planner {
             request.map_or((None, String::new()), |request| (Some(request.verb), request.actor));
         let name = service.name.clone();
         let mut step = Box::new(ServiceStep { needs, volumes, ..change.to_step(&service) });
-        if self.fleet.view.records_stops {
-            step.set_causes(&change.causes);
-        }
+        step.set_causes(&change.causes);
         let command = Command::ChangeService { name, if_revision, verb, step };
         let command = match actor.as_str() {
             "" => command,

@@ -94,9 +94,8 @@ impl Planner {
         // Services that have freed capacity for their own successors go first, so that no other
         // service takes it.
         drafts.sort_by_cached_key(|Draft { service, .. }| {
-            let unstored = self.services.get(&service.name).map(|memory| &memory.replacements);
-            let mut replacements = unstored.into_iter().flatten().chain(&service.replacements);
-            !replacements.any(|(_, replacement)| matches!(replacement.step, Vacating | Returning))
+            let mut replacements = service.replacements.values();
+            !replacements.any(|replacement| matches!(replacement.step, Vacating | Returning))
         });
         drafts.sort_by_cached_key(|Draft { service, .. }| {
             let (run, _) = service.job.as_ref()?.unfinished().next()?;
