@@ -23,14 +23,11 @@ PYTEST = $(BIN)/pytest -q --benchmark-disable --failures-at-once $(if $(TEST_REP
 # A file's tests stay in one process, so that what they share is set up once. tests/tiers.py puts costly files first.
 BY_FILE := --dist loadfile --no-loadscope-reorder
 CARGO_TEST := RUST_TEST_THREADS=$(TEST_THREADS) $(CARGO) test --quiet --locked --no-fail-fast
-SIM_TEST := $(CARGO) test --quiet --locked --no-fail-fast -p zlayer-sim --profile sim
 # The tiers of the Rust tests; tests/tiers.txt has Python's. These unit tests run in the gate, but not in `make test`.
 RUST_LONG_TESTS := replicated::tests:: state::tests::limits:: histories:: any_history generations_start_over single_tasks::
 # The programs in the crates' tests/ folders.
 RUST_GATE_PROGRAMS := durability guard server session
 RUST_MORE_PROGRAMS := descriptors load memory models peer_load servers
-# Simulations of the second tier: the searches for planted bugs, the largest fleets, and further histories.
-SIM_MORE_TESTS := is_detected hundred_mixed ten_thousand wider_search
 PROTOS_BASELINE := proto/baseline.binpb
 unexport PYTHONDONTWRITEBYTECODE # Set in many images; each process of a test would compile its modules again.
 RUST_SOURCES := Cargo.toml Cargo.lock $(shell find rust -name tests -prune -o \( -name '*.rs' -o -name Cargo.toml \) -print)
@@ -195,12 +192,12 @@ tiers: ## Write the processor times of the last `check` and `test-more` into tes
 	$(BIN)/python -m tests.tiers
 
 # The stages of the two tiers.
-.PHONY: test-sim more-sim test-clusters more-clusters test-timing more-timing test-rust-system more-rust-system more-binaries
-test-sim: ## The gate's simulations, and more-sim the others; none depends on the machine's speed
-	$(SIM_TEST) --tests -- $(SIM_MORE_TESTS:%=--skip %)
+.PHONY: test-sim test-clusters more-clusters test-timing more-timing test-rust-system more-rust-system more-binaries
 # It also compiles the simulator without its planted bugs; `make build` does so for the other crates.
-more-sim:
-	@$(EACH) '$(SIM_TEST) --tests -- $(SIM_MORE_TESTS)' '$(CARGO) check --quiet --locked -p zlayer-sim --profile sim'
+test-sim: ## The simulations, which are part of test-more; none depends on the machine's speed
+	@$(EACH) \
+	  '$(CARGO) test --quiet --locked --no-fail-fast -p zlayer-sim --profile sim --tests' \
+	  '$(CARGO) check --quiet --locked -p zlayer-sim --profile sim'
 
 test-clusters: test-setup test-programs-setup
 	$(PYTEST) -n $(CLUSTER_TEST_PROCESSES) $(BY_FILE) --tier gate -m "not timing and not slow"
