@@ -123,11 +123,14 @@ fn held_data_of_an_earlier_level_is_migrated_although_a_server_stays_down() {
         fleet.options[at].feature_level_max = MIN_RUNNING - 1;
         fleet.start(at);
     }
-    let mut fleet = fleet.form();
-    // These servers do not serve, so write to the leader's log.
-    let hold = fleet.server(fleet.leader()).log().propose(Command::HoldFeatureLevel { held: true });
+    let members = (0..3).map(|at| fleet.member(at)).collect();
+    assert_eq!(fleet.admin_request(0, AdminRequest::Form { members }), Ok(Outcome::Done));
+    let has_old_level = |at| fleet.metric(at, "feature_level") == u64::from(MIN_RUNNING - 1);
+    until("the earlier level", || fleet.up().all(has_old_level));
+    // These servers do not serve and show no leader, so write to their logs.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    assert_eq!(runtime.block_on(hold), Ok(Outcome::Done));
+    let hold = |at| fleet.server(at).log().propose(Command::HoldFeatureLevel { held: true });
+    until("the hold", || fleet.up().any(|at| runtime.block_on(hold(at)) == Ok(Outcome::Done)));
     (0..3).for_each(|at| fleet.kill(at));
     for options in &mut fleet.options[..3] {
         options.feature_level_max = MAX;

@@ -5,6 +5,9 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 
 use serde_json::{Value, json};
+use zlayer_core::command::Command;
+use zlayer_core::feature_level::MIN_RUNNING;
+use zlayer_core::record::Inventory;
 use zlayer_core::resources::Affinity;
 use zlayer_core::service::ServiceVerb;
 use zlayer_raft::ProposeError;
@@ -36,6 +39,22 @@ fn the_lowest_node_that_is_alive_leads() {
     nodes.restart(1);
     nodes.await_leaders(&[1, 1, 1]);
     nodes.pass_until("it knows everybody again", || nodes.all_ready(1));
+}
+
+#[test]
+fn a_node_that_is_down_since_an_earlier_release_counts_as_supporting_level_9() {
+    let mut nodes = Nodes::start(2);
+    nodes.pass_until("everybody is known", || nodes.all_ready(1));
+    nodes.kill(2);
+    let level = |nodes: &Nodes| {
+        json(&nodes.node(1).node_json(2).unwrap())["inventory"]["feature_level"].clone()
+    };
+    let inventory = Some(Inventory { feature_level: Some(6), ..Inventory::default() });
+    nodes.node(1).submit(u64::MAX, Command::NoteInventory { node_id: 2, inventory });
+    nodes.pass_until("the earlier level is recorded", || level(&nodes) == 6);
+    nodes.kill(1);
+    nodes.restart(1);
+    nodes.pass_until("the level is raised", || level(&nodes) == MIN_RUNNING);
 }
 
 #[test]
