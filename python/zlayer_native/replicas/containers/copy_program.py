@@ -22,6 +22,7 @@ from zlayer_native.system.archives.bounded_member import BoundedMember
 from zlayer_native.system.files import presence
 from zlayer_native.system.files.deletion import try_delete_tree
 from zlayer_native.system.files.folders import Folder
+from zlayer_native.system.processes.lazy_imports import load_lazy_standard_modules
 
 #: `_LINUX_CAPABILITY_VERSION_3`, and the bits of CAP_DAC_OVERRIDE and CAP_FOWNER.
 _CAPABILITIES_VERSION, _ROOT_CAPABILITIES = 0x20080522, 0b1010
@@ -36,9 +37,7 @@ def _enter(folder: str) -> None:
     os.chdir(main / "root")
     if not is_root:
         _check(libc.setns(os.open(main / "ns/user", os.O_RDONLY), 0))
-    sys.meta_path.clear()
-    # Looking up accounts would make the C library load the image's modules.
-    vars(tarfile).update(pwd=None, grp=None)
+    _finish_loading()
     os.chroot(".")
     if is_root:
         os.setgroups(user["additionalGids"])
@@ -52,6 +51,14 @@ def _enter(folder: str) -> None:
     _check(libc.capset(header, sets))
     os.umask(user["umask"])
     os.chdir(process["cwd"])
+
+
+def _finish_loading() -> None:
+    """Load what the copy needs, and prevent all later loading of code."""
+    load_lazy_standard_modules()
+    sys.meta_path.clear()
+    # Looking up accounts would make the C library load the image's modules.
+    vars(tarfile).update(pwd=None, grp=None)
 
 
 def _check(result: int) -> None:

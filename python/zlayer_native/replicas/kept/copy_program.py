@@ -14,10 +14,12 @@ def _main(descriptor: int, name: str, ids: dict[str, list[int] | int], exclude: 
     sys.path.insert(0, str(Path(__file__).parents[3]))
     from zlayer_native.system.archives import listing, packing
     from zlayer_native.system.files.folders import Folder
+    from zlayer_native.system.processes.lazy_imports import load_lazy_standard_modules
 
     with Folder("/") as root:
         os.dup2(descriptor, root.fd)
         if ids and os.geteuid() == 0:
+            load_lazy_standard_modules()  # The account may be unable to read them.
             os.setgroups(ids["groups"])  # type: ignore[arg-type]
             os.setgid(ids["gid"])  # type: ignore[arg-type]
             os.setuid(ids["uid"])  # type: ignore[arg-type]
