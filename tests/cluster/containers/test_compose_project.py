@@ -9,6 +9,7 @@ import pytest
 from tests.cluster.containers.registry import busybox
 from tests.cluster.containers.rig import MARKS, Rig
 from tests.requirements import require
+from zlayer_native import ConfigError
 
 pytestmark = MARKS
 
@@ -120,9 +121,9 @@ def test_a_project_is_built_shipped_and_updated(rig: Rig, project: Path) -> None
     rig.end("web")
 
 
-def test_apply_warns_before_shipped_files_hide_a_path_of_the_host(rig: Rig, tmp_path: Path) -> None:
+def test_apply_refuses_shipped_files_that_hide_a_path_of_the_host(rig: Rig, tmp_path: Path) -> None:
     keys = {"name": "files", "sandbox": True, "exec": ["true"], "replicas": 0}
     rig.api.services.apply(keys | {"volumes": {"data": {"host": "/srv/data", "at": "/mnt/data"}}})
     (file := tmp_path / "app.yaml").write_text(json.dumps(keys | {"mounts": {"/mnt/data": "."}}))
-    (applied,) = rig.api.apply(file, dry_run=True)
-    assert any("in place of the node's /srv/data" in note for note in applied.notes)
+    with pytest.raises(ConfigError, match="would take the place of the node's /srv/data"):
+        rig.api.apply(file, dry_run=True)
