@@ -18,7 +18,7 @@ from tests import forked
 TESTS = Path(__file__).parent
 TABLE = TESTS / "tiers.txt"
 #: Processor seconds that each tier's rows may add up to, so that it keeps its time limit.
-BUDGETS = {"quick": 300, "gate": 1_500, "more": 2_000}
+BUDGETS = {"quick": 300, "gate": 650, "more": 2_000}
 
 _ROW = re.compile(rf"({'|'.join(BUDGETS)})[ \t]+(\d+)[ \t]+(\S+)")
 
