@@ -5,6 +5,7 @@ use std::sync::Arc;
 use tokio::time::{Instant, timeout};
 use zlayer_core::command::{Command, Outcome, Refusal};
 
+use super::gated_fs::SnapshotGate;
 use super::rig::{Cluster, PATIENCE, create_token, is_refused, jti, redeem};
 use crate::replicated::supervisor::stop_on_panic;
 use crate::{ControlLog, LeaderId, ProposeError, Role};
@@ -72,15 +73,17 @@ fn block_on<T>(future: impl Future<Output = T>) -> T {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn proposals_beyond_the_limits_are_refused_and_change_nothing() {
-    let mut cluster = Cluster::empty();
+    let disk = SnapshotGate::for_log();
+    let mut cluster = Cluster::steady();
     cluster.limits.proposals_max = 4;
+    let gate = disk.clone();
+    cluster.wrap_fs = Box::new(move |_, fs| gate.fs(fs));
     let cluster = cluster.formed(1).await;
     let token = cluster.token().await;
     let (_, leader) = cluster.leader().await;
-    // A reader that holds the state stalls the state machine, so that proposals must wait.
-    let state = leader.state();
-    let proposals: Vec<_> =
-        state.with_state(|_| (0..64).map(|key| leader.propose(redeem(token, key))).collect());
+    disk.hold();
+    let proposals: Vec<_> = (0..64).map(|key| leader.propose(redeem(token, key))).collect();
+    disk.open();
     let mut admitted = 0;
     let mut overloaded = 0;
     for proposal in proposals {

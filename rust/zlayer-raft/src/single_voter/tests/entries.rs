@@ -9,6 +9,7 @@ use zlayer_core::record::FIRST_WORKER_ID;
 use zlayer_core::state::State;
 
 use super::{Rig, create_token, enrol, hash, jti, propose, redeem, uses};
+use crate::codec::encode_election;
 use crate::{ControlLog, ProposeError};
 
 #[tokio::test]
@@ -109,10 +110,12 @@ async fn proposals_beyond_the_queue_limit_are_refused_and_change_nothing() {
     rig.limits.queue_records_max = 4;
     let log = rig.open().unwrap();
     propose(&log, create_token(1, 1_000)).await;
-    // A reader that holds the state stalls the log's thread, so that proposals must wait.
-    let state = log.state();
-    let waiting: Vec<_> =
-        state.with_state(|_| (0..64).map(|key| log.propose(redeem(1, key))).collect());
+    // A completion that blocks stalls the log's thread, so that proposals must wait.
+    let (resume, stall) = std::sync::mpsc::channel::<()>();
+    let record = encode_election(log.id.term).unwrap();
+    log.wal.append(record, move |_| stall.iter().for_each(drop)).unwrap();
+    let waiting: Vec<_> = (0..64).map(|key| log.propose(redeem(1, key))).collect();
+    drop(resume);
     let mut admitted = 0;
     let mut overloaded = 0;
     for proposal in waiting {
