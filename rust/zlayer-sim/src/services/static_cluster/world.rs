@@ -198,7 +198,10 @@ impl StaticWorld {
                 node.journal.lose(30);
             }
         }
-        node.journal.recover().map_err(|message| ("replay", message))?;
+        // Recovery would panic on a state without its peers, before an invariant could notice.
+        if self.bug != Some(StaticBug::NothingSynced) {
+            node.journal.recover().map_err(|message| ("replay", message))?;
+        }
         self.network.forget(id);
         self.log(format!("{id} is killed"));
         Ok(())
