@@ -281,7 +281,10 @@ impl ServiceRecord {
     pub fn start_allowance_ms(&self, version: u64) -> u64 {
         let Ok(spec) = self.spec(version) else { return 0 };
         let Some(health) = &spec.health else { return 0 };
-        let mut proven = self.proven().into_iter().chain(self.history.iter().copied());
+        // A repair replaces a proven replica, even if its rollout has not ended.
+        let repairs = self.replacements.values().filter(|replacement| replacement.is_repair());
+        let repaired = repairs.map(|repair| repair.back.version);
+        let mut proven = self.history.iter().copied().chain(self.proven()).chain(repaired);
         let has_run = proven.any(|proven| proven == version || self.spec(proven) == Ok(spec));
         if has_run { health.start_within_ms } else { 0 }
     }

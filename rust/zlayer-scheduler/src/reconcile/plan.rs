@@ -201,11 +201,14 @@ fn advance(
         wanted.entry(version).or_default().push(slot);
     }
     // The capacity that an old replica has freed is meant for its own slot, so the versions that
-    // empty slots need are placed first. Otherwise the target version comes first.
+    // empty slots need are placed first, above all for moves and repairs. Otherwise the target
+    // version comes first.
     let mut wanted: Vec<_> = wanted.into_iter().collect();
     wanted.sort_by_cached_key(|(version, slots)| {
         let are_filled = slots.iter().all(|slot| plan.running(*slot).next().is_some());
-        (are_filled, *version != change.rollout.target())
+        let target = change.rollout.target();
+        let is_kept = slots.iter().any(|slot| plan.version_after_move(*slot, target).is_some());
+        (are_filled, !is_kept, *version != target)
     });
     for (version, slots) in wanted {
         Places::new(plan, fleet, stops, change).place(version, &slots);

@@ -188,9 +188,11 @@ impl<'a> Round<'a> {
     fn count(&mut self, roles: &Roles<'_>, event: SlotEvent) {
         self.turns += u32::from(self.competes(roles) && self.has_turn(roles, event));
         let is_changing = self.rollout.is_updating() || roles.step != Idle;
-        // A slot that is about to serve delays a move, but one that is broken does not.
+        // A slot that is about to serve delays a move, but one that is broken does not. The
+        // successor of a failed replica may be about to fail too.
         let is_coming_up = roles.successor.is_none_or(|replica| {
             replica.stage == Stage::Starting && !replica.fails_trial(self.policy, self.now)
+                || replica.standing == Standing::Trial && roles.step != Idle
         });
         let is_uninvolved = !is_coming_up && !roles.step.has_turn() && roles.old.is_empty();
         let is_down = match roles.standing() {

@@ -150,6 +150,8 @@ pub(crate) struct Stops {
     granted: BTreeMap<u64, StopReason>,
     /// What each stop that was held back is waiting for.
     pub(crate) waits: Vec<WaitFor>,
+    /// The version of each stale replica whose stop was held back, by slot.
+    held_stale: BTreeMap<u32, u64>,
     /// Slots whose replicas may not stop yet, because no node has capacity for a successor.
     pub(crate) unplaced: Vec<u32>,
 }
@@ -182,6 +184,7 @@ impl Stops {
             has_new_target: false,
             granted: BTreeMap::new(),
             waits: Vec::new(),
+            held_stale: BTreeMap::new(),
             unplaced: Vec::new(),
         }
     }
@@ -406,7 +409,7 @@ impl Stops {
     /// requested all of its stops.
     ///
     /// Such a wait has a deadline only in an update, and only while no slot is down: a slot that is
-    /// down has its own deadline.
+    /// down has its own deadline. A repair that has to wait says nothing about the version.
     pub(crate) fn take_waits(
         &mut self,
         rollout: &mut Rollout,
@@ -415,8 +418,13 @@ impl Stops {
     ) -> Vec<Wait> {
         let are_all_up = self.slots_down == 0 && self.slots_on_trial.is_empty();
         let can_fail = rollout.phase == Phase::Rolling && rollout.from.is_some() && are_all_up;
-        let is_blocked =
-            |wait_for: &WaitFor| can_fail && matches!(wait_for, WaitFor::OtherReplicas { .. });
+        let (target, held_stale) = (rollout.target(), &self.held_stale);
+        let is_blocked = |wait_for: &WaitFor| match wait_for {
+            WaitFor::OtherReplicas { slot, .. } => {
+                can_fail && held_stale.get(slot) != Some(&target)
+            }
+            _ => false,
+        };
         let held_since = rollout.memory.held_since.unwrap_or(now);
         let blocked_since = rollout.memory.blocked_since.unwrap_or(now);
         rollout.memory.held_since = (!self.waits.is_empty()).then_some(held_since);
@@ -456,6 +464,7 @@ impl Stops {
             HeldStop::StandsIn => WaitFor::Remaining { slot },
             HeldStop::Unprepared => WaitFor::Preparation { slot, node },
             HeldStop::TooFewServe => {
+                self.held_stale.extend(replica.is_stale.then_some((slot, replica.version)));
                 let insist = match self.policy.replicas {
                     _ if replica.leaves => Override::ForceDrain(node),
                     replicas if replicas <= self.policy.parallel => Override::Restart,

@@ -650,3 +650,20 @@ fn a_lost_node_does_not_finish_a_paused_update() {
         assert_holds("pausable/2on2", &format!("good,pause,{}{fault}", "wait,".repeat(8)));
     }
 }
+
+#[test]
+fn a_repair_follows_the_present_number_of_replicas() {
+    assert_holds("port/1on1", "scale:2,secret,scale:1");
+}
+
+#[test]
+fn a_slow_version_gets_its_time_to_start_in_a_repair_before_its_rollout_has_ended() {
+    assert_holds("start-first/1on1", "slow,restart:a,wait,wait,wait,secret,wait,wait,wait,wait");
+}
+
+#[test]
+fn a_repair_that_has_to_wait_rolls_no_update_back() {
+    let history = "migrating,wait,wait,scale:3,wait,wait,off:a,wait,wait,secret";
+    let trace = assert_holds("tight-stop-first/1on2", history);
+    assert!(!trace.contains("(Rollback)"), "{trace}");
+}

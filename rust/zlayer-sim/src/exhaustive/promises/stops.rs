@@ -123,7 +123,9 @@ fn check_last_stop(
     process: &Process,
     gap: Gap,
 ) -> Checked {
-    let replicas_before = if gap == Gap::Update { observations.replicas_before_change } else { 0 };
+    // As for a move, only the present number of replicas counts for a repair.
+    let changes_version = gap == Gap::Update && process.version != scene.declared.version;
+    let replicas_before = if changes_version { observations.replicas_before_change } else { 0 };
     let is_accepted = scene.replicas().max(replicas_before) <= scene.shape.parallel();
     require(is_accepted, "stops the last serving replica")?;
     let ready = Successor { version: scene.declared.version, state: Preparation::Ready };
