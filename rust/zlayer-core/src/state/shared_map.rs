@@ -256,9 +256,20 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
 
 impl<K: Ord + Clone, V: Clone> FromIterator<(K, V)> for SharedMap<K, V> {
     fn from_iter<I: IntoIterator<Item = (K, V)>>(entries: I) -> Self {
-        let mut map = Self::default();
-        for (key, value) in entries {
-            map.insert(key, value);
+        // Sorting and then filling whole nodes takes a fraction of the time of single insertions.
+        let sorted: BTreeMap<K, V> = entries.into_iter().collect();
+        let mut map = Self { chunks: BTreeMap::new(), len: sorted.len() };
+        let mut add_chunk = |chunk: BTreeMap<K, V>| {
+            let bound = chunk.keys().next().cloned();
+            map.chunks.extend(bound.map(|bound| (bound, Arc::new(chunk))));
+        };
+        if sorted.len() <= CHUNK_MAX {
+            add_chunk(sorted);
+        } else {
+            let mut rest = sorted.into_iter();
+            while rest.len() > 0 {
+                add_chunk(rest.by_ref().take(CHUNK_MAX).collect());
+            }
         }
         map
     }

@@ -30,11 +30,17 @@ pub(super) struct ValueStore {
 impl ValueStore {
     /// Make the store of a snapshot that holds all changes up to `revision`.
     pub(super) fn restored(records: Vec<ValueRecord>, time: ExpiryTime, revision: u64) -> Self {
-        let mut store = Self { time, changes: ValueChanges::after(revision), ..Self::default() };
-        for record in records {
-            store.replace(record);
+        let records: Records = records.into_iter().map(|record| (record, ())).collect();
+        let bound = |record: &ValueRecord| Some(((record.binding()?, Some(record.clone())), ()));
+        let due = |record: &ValueRecord| Some(((record.deadline_ms()?, Some(record.clone())), ()));
+        Self {
+            bytes: records.keys().map(ValueRecord::size).sum(),
+            bound: records.keys().filter_map(bound).collect(),
+            deadlines: records.keys().filter_map(due).collect(),
+            records,
+            time,
+            changes: ValueChanges::after(revision),
         }
-        store
     }
 
     /// Return a key's record, even if the key has expired.
