@@ -114,7 +114,10 @@ impl Common {
 
     /// Return whether `ExpireValues` must be committed before a read, which may find a due key.
     pub fn must_expire_before(&self, read: &ValueRead) -> bool {
-        self.state.with_state(|state| state.must_expire_before(read, self.expiry_clock.now(state)))
+        self.state.with_state(|state| {
+            let needs_clock = state.has_expiring_values() || *read == ValueRead::Time {};
+            needs_clock && state.must_expire_before(read, self.expiry_clock.now(state))
+        })
     }
 
     /// Return whether any key may be due that the log has not expired yet.

@@ -15,7 +15,7 @@ use zlayer_net::task::boxed;
 use zlayer_peers::PeerNet;
 use zlayer_server_sessions::session::service::control_plane;
 
-use super::coordination::service::coordination;
+use super::coordination::handlers::coordination;
 use super::lead::ticker::Ticker;
 use super::port::connection_service::PortServices;
 use super::port::guests::GuestAcceptor;

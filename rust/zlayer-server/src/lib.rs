@@ -222,9 +222,9 @@ impl ServerNode {
         self.parts.lock_client.cancel(ticket);
     }
 
-    /// Stop renewing a lock that a write has released.
-    pub fn forget_lock(&self, lock: &HeldLock) {
-        self.parts.lock_client.forget(lock);
+    /// Stop renewing a lock that a write has released; see `LockClient::forget`.
+    pub fn forget_lock(&self, lock: &HeldLock, reports_end: bool) {
+        self.parts.lock_client.forget(lock, reports_end);
     }
 
     /// Whether a lock is still held, by the clock.

@@ -2,7 +2,8 @@
 //!
 //! The bytes are those of a generated client and service, so each end works with the other kind.
 
-use prost::Message;
+use prost::bytes::{Buf, Bytes};
+use prost::{DecodeError, Message};
 
 /// The start of the path of every method of `CoordinationService`.
 const PATH_PREFIX: &[u8] = b"/zlayer.cluster.v1.CoordinationService/";
@@ -55,10 +56,28 @@ pub fn encode_message(message: &impl Message) -> Vec<u8> {
     encode_after(&[], message)
 }
 
+/// As [`encode_message`], for a message that is encoded already.
+pub fn prefix_message(message: &[u8]) -> Vec<u8> {
+    [prefix(message.len()).as_slice(), message].concat()
+}
+
+fn prefix(length: usize) -> [u8; PREFIX_BYTES] {
+    let [a, b, c, d] = (length as u32).to_be_bytes();
+    [0, a, b, c, d]
+}
+
 /// Split a body into its first message and the rest; `None` unless that message is whole and uncompressed.
 pub fn split_message(body: &[u8]) -> Option<(&[u8], &[u8])> {
     let ([0, length @ ..], rest) = body.split_first_chunk::<PREFIX_BYTES>()? else { return None };
     rest.split_at_checked(u32::from_be_bytes(*length) as usize)
+}
+
+/// Take the first message from a body, as [`split_message`] finds it, and decode it.
+pub fn take_message<T: Message + Default>(body: &mut Bytes) -> Option<Result<T, DecodeError>> {
+    let length = split_message(body)?.0.len();
+    body.advance(PREFIX_BYTES);
+    // From a slice, prost would copy each field of bytes twice.
+    Some(T::decode(body.split_to(length)))
 }
 
 fn encode_after(head: &[&[u8]], message: &impl Message) -> Vec<u8> {
@@ -68,8 +87,7 @@ fn encode_after(head: &[&[u8]], message: &impl Message) -> Vec<u8> {
     for part in head {
         bytes.extend_from_slice(part);
     }
-    bytes.push(0);
-    bytes.extend_from_slice(&(length as u32).to_be_bytes());
+    bytes.extend_from_slice(&prefix(length));
     // Encoding into a vector can't fail.
     let _ = message.encode(&mut bytes);
     bytes

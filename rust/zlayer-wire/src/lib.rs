@@ -2,6 +2,7 @@
 
 pub mod calls;
 pub mod codec;
+pub mod value_parts;
 
 /// The trait that all messages implement, re-exported for encoding and size calculations.
 pub use prost::Message;

@@ -159,7 +159,7 @@ pub(crate) fn source<T>(request: &mut tonic::Request<T>) -> Result<CallSource, S
 ///
 /// # Errors
 /// The connection is refusing all requests.
-pub(crate) fn check_served(sessions: &Sessions, connection: &Connection) -> Result<(), Status> {
+pub fn check_served(sessions: &Sessions, connection: &Connection) -> Result<(), Status> {
     connection.refused().map_or(Ok(()), |refusal| Err(refuse(sessions, refusal.into())))
 }
 

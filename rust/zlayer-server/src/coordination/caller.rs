@@ -57,11 +57,27 @@ impl Caller {
         sessions: &Arc<Sessions>,
         request: &mut Request<T>,
     ) -> Result<Self, Status> {
-        let CallSource { connection, usage } = call::caller(sessions, request)?;
+        let source = call::caller(sessions, request)?;
+        Ok(Self::new(sessions, source, request.extensions_mut().remove::<Deadline>()))
+    }
+
+    /// Return the caller of a frequent call in frames, which has no deadline.
+    ///
+    /// # Errors
+    /// As [`Caller::from_request`].
+    pub(super) fn from_source(
+        sessions: &Arc<Sessions>,
+        source: &CallSource,
+    ) -> Result<Self, Status> {
+        call::check_served(sessions, &source.connection)?;
+        Ok(Self::new(sessions, source.clone(), None))
+    }
+
+    fn new(sessions: &Arc<Sessions>, source: CallSource, deadline: Option<Deadline>) -> Self {
+        let CallSource { connection, usage } = source;
         connection.record_call();
         connection.hold_open();
-        let deadline = request.extensions_mut().remove::<Deadline>();
-        Ok(Self { sessions: Arc::clone(sessions), connection, usage, deadline })
+        Self { sessions: Arc::clone(sessions), connection, usage, deadline }
     }
 
     /// Fence of the replica, if the caller is one.
@@ -202,7 +218,8 @@ impl Caller {
         if self.sessions.mode.has_common_log() && self.sessions.common.is_always_current() {
             return Ok(());
         }
-        let confirmed = timeout(CATCH_UP_LIMIT, self.sessions.freshness.confirm()).await;
+        // Boxed, so that the future of every call stays small.
+        let confirmed = Box::pin(timeout(CATCH_UP_LIMIT, self.sessions.freshness.confirm())).await;
         confirmed.map_err(|_| call_refusal::status_from_error(&ProposeError::NoLeader.into()))
     }
 

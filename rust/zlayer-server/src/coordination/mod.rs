@@ -9,6 +9,7 @@
 mod caller;
 mod event_watch;
 pub(super) mod frequent_calls;
+pub(super) mod handlers;
 pub(super) mod lock_calls;
 mod material;
 mod message_budget;

@@ -1,18 +1,17 @@
 //! Converts values, locks and transactions between the core's types and protobuf messages.
 
-use futures_util::stream;
 use tonic::Status;
 use zlayer_client::call_refusal;
 use zlayer_client::value_messages::{Transaction, binding_message, update_from_message};
 use zlayer_core::access::grant::Grant;
 use zlayer_core::command::{Command, Condition, HeldLock, Outcome, Refusal, Touched, Write};
 use zlayer_core::record::{self, NodeId, Value, ValueRecord};
-use zlayer_core::state::{ExpiryTime, ValueListing, ValueReading};
+use zlayer_core::state::{ExpiryTime, STREAM_PART_BYTES, ValueListing, ValueReading};
+use zlayer_wire::Message;
 use zlayer_wire::v1::{self, binding::To};
+use zlayer_wire::value_parts::{PartWriter, ValueView, read_response};
 
 use super::caller::Caller;
-use super::message_budget::MessageBudget;
-use super::watching::Responses;
 
 /// Convert a record to its message. `time` is the state's expiry time, which gives the Unix time of
 /// the record's deadline.
@@ -27,37 +26,39 @@ pub(super) fn message(record: &ValueRecord, time: ExpiryTime) -> v1::Value {
     }
 }
 
-/// Return the parts of a listing, at least one. Each is converted only when it is taken.
-fn parts(listing: ValueListing) -> impl Iterator<Item = v1::SnapshotValuesResponse> {
+/// Return the parts of a listing, at least one, as encoded `SnapshotValuesResponse` messages. Each
+/// is encoded only when it is taken.
+pub(super) fn parts(listing: ValueListing) -> impl Iterator<Item = Vec<u8>> {
     let mut unfinished = Some(listing);
     std::iter::from_fn(move || {
         let listing = unfinished.as_mut()?;
-        let time = listing.expiry_time();
-        let revision = listing.revision();
-        let mut budget = MessageBudget::default();
-        let values = listing
-            .take_part(|record| Some(message(record, time)).filter(|value| budget.try_add(value)));
+        let (time, revision) = (listing.expiry_time(), listing.revision());
+        let mut part = PartWriter::default();
+        listing.take_part(|record| {
+            let view = ValueView {
+                key: record.key_bytes(),
+                value: record.value(),
+                revision: record.revision(),
+                created_revision: record.created_revision(),
+                expires_ms: time.expires_ms(record).map_or(0, |at| at.0),
+            };
+            let binding = record.binding().map(binding_message);
+            part.try_add(&view, binding.as_ref(), STREAM_PART_BYTES).then_some(())
+        });
         let more = unfinished.take_if(|listing| listing.is_finished()).is_none();
-        Some(v1::SnapshotValuesResponse { values, revision, more })
+        Some(part.finish(revision, more))
     })
 }
 
-/// Return the responses of a snapshot.
-pub(super) fn snapshot_parts(listing: ValueListing) -> Responses<v1::SnapshotValuesResponse> {
-    Box::pin(stream::iter(parts(listing).map(Ok)))
-}
-
-/// Return the responses of a read.
-pub(super) fn reading_parts(reading: ValueReading) -> Responses<v1::ReadValuesResponse> {
-    let number = match reading {
-        ValueReading::Values(listing) => {
-            let response = |part| Ok(v1::ReadValuesResponse { part: Some(part), number: 0 });
-            return Box::pin(stream::iter(parts(listing).map(response)));
-        }
-        ValueReading::Count(listing) => listing.count() as u64,
-        ValueReading::Time(now) => now.0,
+/// Return the result of a read as encoded `ReadValuesResponse` messages.
+pub(super) fn reading_parts(reading: ValueReading) -> impl Iterator<Item = Vec<u8>> {
+    let (listing, number) = match reading {
+        ValueReading::Values(listing) => (Some(listing), None),
+        ValueReading::Count(listing) => (None, Some(listing.count() as u64)),
+        ValueReading::Time(now) => (None, Some(now.0)),
     };
-    Box::pin(stream::iter([Ok(v1::ReadValuesResponse { part: None, number })]))
+    let parts = listing.into_iter().flat_map(parts).map(|part| read_response(&part));
+    parts.chain(number.map(|number| v1::ReadValuesResponse { part: None, number }.encode_to_vec()))
 }
 
 /// Convert the outcome of a write of `UpdateValues`.

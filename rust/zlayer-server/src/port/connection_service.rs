@@ -20,9 +20,9 @@ use zlayer_server_sessions::session::service::WorkerService;
 use zlayer_wire::calls;
 use zlayer_wire::v1::control_plane_service_server::ControlPlaneServiceServer;
 
-use super::direct_threads::syncing_lone_writes;
-use crate::coordination::frequent_calls;
-use crate::coordination::service::{Coordination, generated_server};
+use crate::coordination::frequent_calls::{self, FrequentAnswer};
+use crate::coordination::handlers::Coordination;
+use crate::coordination::service::generated_server;
 
 /// The services of the port, shared by all connections.
 pub(crate) struct PortServices {
@@ -91,18 +91,16 @@ impl ConnectionService {
     /// Answer a call in frames without the layers of HTTP and gRPC. Returns `None` unless it is a
     /// valid call of a frequent method, with at most `bytes_max`, from a caller within its byte
     /// rate; [`Self::answer`] takes all others.
-    pub(super) fn answer_frequent(&self, request: &[u8], bytes_max: usize) -> Option<Answer> {
+    pub(super) fn answer_frequent(
+        &self,
+        request: &[u8],
+        bytes_max: usize,
+    ) -> Option<FrequentAnswer> {
         let (method, message) = calls::split_request(request)?;
-        let connection = &self.caller.connection;
-        if message.len() > bytes_max || !connection.socket.call_delay().is_zero() {
+        if message.len() > bytes_max || !self.caller.connection.socket.call_delay().is_zero() {
             return None;
         }
-        let service = &self.services.coordination;
-        let mut answer = frequent_calls::answer(service, &self.caller, method, message)?;
-        if connection.is_direct() {
-            answer = syncing_lone_writes(answer);
-        }
-        Some(answer.map(map_decode_error_status))
+        frequent_calls::answer(&self.services.coordination, &self.caller, method, message)
     }
 
     /// Answer a call, over HTTP/2 or in frames.

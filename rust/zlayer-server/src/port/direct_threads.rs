@@ -3,12 +3,9 @@
 //! Such a connection has a thread to itself. The thread may therefore sync a lone write: a slow disk
 //! delays no heartbeat, no renewal and no other caller's read.
 
-use std::future::poll_fn;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use futures_util::future::BoxFuture;
 use zlayer_net::task::boxed;
-use zlayer_raft::SyncInCaller;
 
 use super::shards::{Load, Shards};
 
@@ -45,14 +42,4 @@ impl DirectThreads {
         let shards = self.shards().take();
         drop(shards);
     }
-}
-
-/// Let the answer to a call on a direct connection sync its write in the connection's thread.
-pub(super) fn syncing_lone_writes<T: 'static>(
-    mut answer: BoxFuture<'static, T>,
-) -> BoxFuture<'static, T> {
-    boxed(poll_fn(move |cx| {
-        let _syncing = SyncInCaller::allow();
-        answer.as_mut().poll(cx)
-    }))
 }

@@ -2,6 +2,8 @@
 //!
 //! A request that certainly had no effect is retried with the next leader. If it may have had an
 //! effect, the caller is told that the outcome is unknown, unless the request is idempotent.
+//!
+//! Every write moves these futures, so those that a local write does not need are boxed.
 
 #![warn(clippy::wildcard_enum_match_arm)]
 
@@ -93,7 +95,7 @@ impl Forwarder {
             command.fit_locks_to_level(|| self.admin.common.state.with_state(State::feature_level));
         }
         if let ControlRequest::Admin(request) = &request {
-            self.admin.artifacts.prepare(request).await?;
+            Box::pin(self.admin.artifacts.prepare(request)).await?;
         }
         if matches!(request, ControlRequest::Admin(AdminRequest::Health { .. })) {
             return health::fetch_or_assess(&self.admin, Box::pin(self.route(request))).await;
@@ -119,11 +121,11 @@ impl Forwarder {
     /// Send a request along its route.
     async fn route(&self, request: ControlRequest) -> Result<AdminResponse, AdminError> {
         if let Some(cluster) = &self.static_cluster {
-            return static_requests::submit(cluster, &self.admin, request).await;
+            return Box::pin(static_requests::submit(cluster, &self.admin, request)).await;
         }
         match request.policy().route {
-            Route::Worker(_) => self.submit_to_any(request).await,
-            Route::Server(server) => self.submit_to(server, request).await,
+            Route::Worker(_) => Box::pin(self.submit_to_any(request)).await,
+            Route::Server(server) => Box::pin(self.submit_to(server, request)).await,
             Route::Local | Route::Leader | Route::RaftLeader | Route::Observer => {
                 self.submit_to_leader(&request).await
             }
@@ -213,7 +215,7 @@ impl Forwarder {
                 Some(leader) if leader == self.admin.common.node_id => {
                     self.handle_here(request.clone()).await
                 }
-                Some(leader) => match self.send_to_leader(leader, request).await {
+                Some(leader) => match Box::pin(self.send_to_leader(leader, request)).await {
                     Forwarded::Answered(result) => result,
                     Forwarded::Lost(reason) => Err(ProposeError::Unknown { why: reason }.into()),
                     Forwarded::Undelivered(reason) => {
@@ -236,7 +238,9 @@ impl Forwarder {
                 return match lost {
                     _ if !is_not_leader(&result) => result,
                     Some(lost) => lost,
-                    None if policy.effect.is_write() => self.explain_no_leader(result).await,
+                    None if policy.effect.is_write() => {
+                        Box::pin(self.explain_no_leader(result)).await
+                    }
                     None => result,
                 };
             }

@@ -46,9 +46,11 @@ pub(crate) async fn handle_request(
             }
             Ok(log.propose(command).await?.into())
         }
-        ControlRequest::Admin(request) => Handler { admin, replicated }.handle(request).await,
+        ControlRequest::Admin(request) => {
+            Box::pin(Handler { admin, replicated }.handle(request)).await
+        }
         ControlRequest::WorkerReports(request) => {
-            scheduler::take_reports(&admin.services, request.reports).await
+            Box::pin(scheduler::take_reports(&admin.services, request.reports)).await
         }
         // `PeerRpc` handles announcements, because it knows the sender. The other requests exist
         // only in mode `static`.

@@ -3,27 +3,23 @@
 
 use std::collections::HashMap;
 use std::io;
-use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll, Waker, ready};
+use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
 use http::header::CONTENT_TYPE;
-use http::{HeaderMap, Request, Uri};
+use http::{Request, Uri};
 use http_body_util::Full;
-use hyper::body::Body as _;
-use tonic::Status;
 use tonic::body::Body;
 use tonic::metadata::GRPC_CONTENT_TYPE;
-use zlayer_net::frames::{
-    CREDIT_BYTES, Frame, FrameKind, FrameWriter, PART_BYTES, WATCHES_MAX, WINDOW_BYTES,
-    encode_trailers,
-};
+use zlayer_net::frames::{CREDIT_BYTES, Frame, FrameKind, FrameWriter, PART_BYTES, WATCHES_MAX};
+use zlayer_raft::SyncInCaller;
 use zlayer_requests::options::ServerLimits;
 
+use super::call_stage::Stage;
 use super::watch_waker::{DueWatches, WatchWaker};
 use crate::coordination::service::request_bytes_max;
-use crate::port::connection_service::{Answer, ConnectionService};
+use crate::port::connection_service::ConnectionService;
 
 /// Bytes of a request besides its message: the method's path and gRPC's prefix.
 const HEAD_BYTES_MAX: usize = 256;
@@ -49,12 +45,6 @@ struct Call {
     stage: Stage,
     /// Set for a watch. Other calls are few, and are polled in every round.
     watch: Option<Arc<WatchWaker>>,
-}
-
-enum Stage {
-    Receiving(Vec<u8>),
-    Waiting(Answer),
-    Sending { body: Body, rest: Bytes, unconfirmed: usize },
 }
 
 impl FramedCalls {
@@ -102,16 +92,24 @@ impl FramedCalls {
         // The service rejects an oversized message by its length prefix, so the rest need not be
         // kept.
         let capacity = request_bytes_max(limits) + HEAD_BYTES_MAX - request.len();
-        request.extend_from_slice(&part[..part.len().min(capacity)]);
-        let stage = match frame.kind {
-            FrameKind::RequestPart => Stage::Receiving(request),
-            _ => {
-                Stage::Waiting(match service.answer_frequent(&request, request_bytes_max(limits)) {
-                    Some(answer) => answer,
-                    None => service.answer(parse(&request.into())?),
-                })
-            }
+        let part = &part[..part.len().min(capacity)];
+        let mut stage = if frame.kind == FrameKind::RequestPart {
+            request.extend_from_slice(part);
+            Stage::Receiving(request)
+        } else if request.is_empty() {
+            begin(part, service, limits)?
+        } else {
+            request.extend_from_slice(part);
+            begin(&request, service, limits)?
         };
+        if service.caller.connection.is_direct() && matches!(stage, Stage::Frequent(_)) {
+            // The thread serves only this call. If it stays pending, the round polls it again.
+            let _syncing = SyncInCaller::allow();
+            let full = if out.accepts_bulk() { out.queued_bytes() + PART_BYTES } else { 0 };
+            if stage.poll(&mut Context::from_waker(Waker::noop()), number, out, full).is_ready() {
+                return Ok(());
+            }
+        }
         let watch = is_watch.then(|| {
             let connection = Waker::from(Arc::clone(&service.caller.connection));
             WatchWaker::new(number, self.due_watches.clone(), connection)
@@ -123,7 +121,9 @@ impl FramedCalls {
 
     /// Return an idle watch to the calls that are polled.
     fn resume(&mut self, number: u32) {
-        self.calls.extend(self.idle_watches.remove(&number).map(|call| *call));
+        if !self.idle_watches.is_empty() {
+            self.calls.extend(self.idle_watches.remove(&number).map(|call| *call));
+        }
     }
 
     /// Whether another call may begin. A watch may also take the place of a call.
@@ -170,12 +170,9 @@ impl FramedCalls {
         let mut served = 0;
         self.calls.retain_mut(|call| {
             let has_turn = out.queued_bytes() < full;
-            let Poll::Ready(trailers) = call.poll(cx, out, full) else {
-                served += usize::from(has_turn);
-                return true;
-            };
-            out.numbered(FrameKind::ResponseEnd, call.number, &encode_trailers(&trailers));
-            false
+            let is_open = call.poll(cx, out, full).is_pending();
+            served += usize::from(is_open && has_turn);
+            is_open
         });
         self.calls.rotate_left(served);
         let is_idle = |call: &mut Call| call.watch.as_ref().is_some_and(|watch| !watch.is_due());
@@ -188,12 +185,7 @@ impl FramedCalls {
 
 impl Call {
     /// As [`Stage::poll`], but a watch is polled only if it is due.
-    fn poll(
-        &mut self,
-        cx: &mut Context<'_>,
-        out: &mut FrameWriter,
-        full: usize,
-    ) -> Poll<HeaderMap> {
+    fn poll(&mut self, cx: &mut Context<'_>, out: &mut FrameWriter, full: usize) -> Poll<()> {
         let Some(watch) = &self.watch else { return self.stage.poll(cx, self.number, out, full) };
         if !watch.take_due() {
             return Poll::Pending;
@@ -207,47 +199,12 @@ impl Call {
     }
 }
 
-impl Stage {
-    /// Queue parts of the response until `out` has `full` bytes. Returns the trailers once the
-    /// response has ended.
-    fn poll(
-        &mut self,
-        cx: &mut Context<'_>,
-        number: u32,
-        out: &mut FrameWriter,
-        full: usize,
-    ) -> Poll<HeaderMap> {
-        // Poll the method even without space in `out`: other connections may wait for something
-        // that it holds.
-        if let Self::Waiting(answer) = self {
-            let Ok(response) = ready!(Pin::new(answer).poll(cx));
-            let (head, body) = response.into_parts();
-            if head.headers.contains_key(Status::GRPC_STATUS) {
-                return Poll::Ready(head.headers);
-            }
-            out.numbered(FrameKind::Response, number, &[]);
-            *self = Self::Sending { body, rest: Bytes::new(), unconfirmed: 0 };
-        }
-        let Self::Sending { body, rest, unconfirmed } = self else { return Poll::Pending };
-        while out.queued_bytes() < full && *unconfirmed < WINDOW_BYTES {
-            if rest.is_empty() {
-                let next = ready!(Pin::new(&mut *body).poll_frame(cx));
-                let next =
-                    next.unwrap_or_else(|| Err(Status::internal("a response has no status")));
-                *rest = match next.map(hyper::body::Frame::into_data) {
-                    Ok(Ok(data)) => data,
-                    Ok(Err(last)) => return Poll::Ready(last.into_trailers().unwrap_or_default()),
-                    Err(status) => {
-                        return Poll::Ready(status.into_http::<()>().into_parts().0.headers);
-                    }
-                };
-            }
-            let part = rest.split_to(rest.len().min(PART_BYTES));
-            *unconfirmed += part.len();
-            out.numbered(FrameKind::Response, number, &part);
-        }
-        Poll::Pending
-    }
+/// Begin to answer a whole request.
+fn begin(request: &[u8], service: &ConnectionService, limits: &ServerLimits) -> io::Result<Stage> {
+    Ok(match service.answer_frequent(request, request_bytes_max(limits)) {
+        Some(answer) => Stage::Frequent(answer),
+        None => Stage::Waiting(service.answer(parse(&Bytes::copy_from_slice(request))?)),
+    })
 }
 
 /// Read a whole request: a path, a zero byte, and gRPC's body.

@@ -1,5 +1,6 @@
 //! The server's end of the compact transport: one session, one watch, and calls.
 
+mod call_stage;
 mod framed_calls;
 mod framed_session;
 mod framed_watch;

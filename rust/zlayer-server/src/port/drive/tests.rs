@@ -13,7 +13,7 @@ use zlayer_server_sessions::session::service::control_plane;
 use zlayer_server_sessions::session::watch::AssignmentStream;
 
 use super::*;
-use crate::coordination::service::coordination;
+use crate::coordination::handlers::coordination;
 use crate::port::compact::Compact;
 use crate::port::connection_service::{ConnectionService, PortServices};
 use crate::port::grpc::Grpc;
