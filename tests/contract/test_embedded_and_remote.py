@@ -266,6 +266,24 @@ async def test_many_values_each_get_a_revision(cluster: zl.Connection, name: str
     assert [stored.value for stored in found] == [b"text", b"\xff"]
 
 
+async def test_a_connection_writes_many_values_with_few_requests(ways: Ways) -> None:
+    async with ways.connect() as cluster:
+        revisions = await cluster.values.put_many({f"bulk/{n}": "1" for n in range(300)})
+        assert len(set(revisions.values())) == 3
+        assert await cluster.values.count("bulk/") == 300
+
+
+async def test_a_grant_is_enough_to_write_many_values(ways: Ways) -> None:
+    async with ways.connect() as cluster:
+        created = await cluster.api_tokens.create("granted", allow=["kv:rw:granted/"])
+    async with zl.connect(ways.daemon.url, token=created.secret) as granted:
+        revisions = await granted.values.put_many({"granted/a": "1", "granted/b": "2"})
+        found = await listed(granted.values.items("granted/"))
+        assert {stored.key: stored.revision for stored in found} == revisions
+        with pytest.raises(errors.ApiError, match="kv:rw:other"):
+            await granted.values.put_many({"other": "1"})
+
+
 async def test_values_with_transactions_and_watches(cluster: zl.Connection, name: str) -> None:
     values, a, b = cluster.values, f"{name}/a", f"{name}/../b?#%2F/"
     assert await values.get(a) is None

@@ -126,6 +126,12 @@ class RemoteValues:
         return (await self._backend.send(Api.values_put, key, body))["revision"]
 
     async def put_values(self, values: Sequence[tuple[str, bytes]]) -> list[int]:
+        try:
+            return [await self.transact([(*pair, None) for pair in values], ())] * len(values)
+        except ApiError as error:
+            if error.code != "not_allowed":
+                raise
+        # A grant is enough for the route of one key, whereas a transaction needs the scope.
         return [await self.put_value(key, value, None) for key, value in values]
 
     async def delete_value(
