@@ -37,6 +37,8 @@ HOLDERS = {
 PARTS = {attribute for _, attribute in (CLASSES | ADMINISTRATIVE).values()}
 #: The results that have a hand-written blocking class, with its module below `library/blocking`.
 WRAPPED = {"Mirror": "mirror"}
+#: The methods of `KV` that first try a direct connection, with nothing but the core's code.
+DIRECT_READS = ("get", "get_many")
 #: The modules that the blocking holders import eagerly.
 ALWAYS_NEEDED = ("._public", ".process_bound", ".library.blocking", ".generated.connection")
 HEAD = """\"\"\"Written by tools/gen_blocking.py from the asynchronous classes. Do not edit.\"\"\"
@@ -81,6 +83,12 @@ def _method(owner: str, node: ast.FunctionDef | ast.AsyncFunctionDef) -> str:
         body = f"return {returns}({call}, self._loop)"
     elif owner == "KV":
         body = f"return self._run({call.replace('_inner', '_calls', 1)})"
+        if node.name in DIRECT_READS:
+            body = f"""if timeout is None and self._direct_reads is not None:
+            found = self._direct_reads.{node.name}({given[0]}, stale)
+            if found is not NotImplemented:
+                return found
+        {body}"""
     elif "AsyncIterator" in returns:
         body = f"now, later = self._loop.run({call})\n        return now, self._loop.each(later)"
     elif node.name in PARTS and owner in HOLDERS:
@@ -110,8 +118,10 @@ def _module(name: str, source: str, attribute: str | None) -> str:
     parts, mark, base = "", "@public_blocking", "ProcessBound"
     summary = f"The same as `zlayer_native.{name}`, without asyncio; usable from any thread."
     if name == "KV":
-        imports.append("from zlayer_native.library.blocking.value_calls import value_calls")
+        module = "zlayer_native.library.blocking.value_calls"
+        imports.append(f"from {module} import direct_reads, value_calls")
         parts = "        self._calls, self._run = value_calls(self._inner, loop)\n"
+        parts += "        self._direct_reads = direct_reads(self._calls, loop)\n"
     if name == "Administration":
         imports.append("from zlayer_native.blocking.generated.connection import Connection")
         parts, mark, base = "        super().__init__(cluster, loop)\n", "", "Connection"

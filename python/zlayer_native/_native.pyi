@@ -17,6 +17,7 @@ __all__ = [
     "AdaptiveTtlConfig",
     "ArtifactFetch",
     "ClusterClient",
+    "DirectReads",
     "ExpectedResponse",
     "ExpiredLease",
     "LeaseTable",
@@ -442,7 +443,7 @@ class ServerNode:
     def cancel_acquire(self, ticket: int) -> None:
         """Leave the queue, or release the lock, that was requested under this ticket."""
     def release(self, ticket: int, name: str, fence: int) -> None: ...
-    def forget_lock(self, name: str, fence: int) -> None:
+    def forget_lock(self, name: str, fence: int, reports_end: bool) -> None:
         """Stop renewing a lock that a write has released."""
     def holds_lock(self, name: str, fence: int) -> bool:
         """Whether the lock is still held, by the clock."""
@@ -541,6 +542,13 @@ class ExpectedResponse:
         """Run the request and wait, with the GIL released; return the completion, or None."""
 
 @final
+class DirectReads:
+    """Tries reads on an idle direct connection; returns `NotImplemented` for the ordinary call."""
+
+    def get(self, key: object, stale: object) -> KeyValue | None: ...
+    def get_many(self, keys: object, stale: object) -> dict[str, KeyValue]: ...
+
+@final
 class ClusterClient:
     """Asks the cluster for locks, values and nodes, from a process that is no server."""
 
@@ -555,6 +563,8 @@ class ClusterClient:
         """Start a request; `drain` returns its answer."""
     def get_value(self, ticket: int, key: str, stale: bool, timeout_ms: int | None) -> None:
         """As `request` for one value, without JSON."""
+    def direct_reads(self, limit_us: int, loop_thread: int) -> DirectReads:
+        """Return the first attempts of blocking reads, for all threads but `loop_thread`."""
     def write(
         self, writes: Sequence[tuple[int, tuple[object, ...]]], timeout_ms: int | None = None
     ) -> list[tuple[int, str]]:
@@ -570,7 +580,7 @@ class ClusterClient:
         """Acquire a lock; `drain` returns the fence, and later under `ended` why it ended."""
     def cancel_acquire(self, ticket: int) -> None: ...
     def release(self, ticket: int, name: str, fence: int) -> None: ...
-    def forget_lock(self, name: str, fence: int) -> None:
+    def forget_lock(self, name: str, fence: int, reports_end: bool) -> None:
         """Stop renewing a lock that a write has released."""
     def holds_lock(self, name: str, fence: int) -> bool:
         """Whether the lock is still held, by the clock."""

@@ -16,7 +16,7 @@ from zlayer_native.errors import Closed, CoreError, NoLeader, ZLayerError
 from zlayer_native.model.values import ValueWrite
 
 #: Longest wait in the core, in milliseconds. Python runs its signal handlers between two waits.
-_WAIT_MS = 50
+WAIT_MS = 50
 #: The same for the later waits of a thread that runs no signal handlers.
 _QUIET_WAIT_MS = 1000
 
@@ -100,15 +100,15 @@ class BlockingCalls:
         self, response: ExpectedResponse, timeout_ms: int | None, gives_up: bool = False
     ) -> Any:
         if timeout_ms is None:
-            completion = response.wait(_WAIT_MS, True)
+            completion = response.wait(WAIT_MS, True)
         else:  # No timeout could end a sync in this thread.
             deadline = time.monotonic() + timeout_ms / 1000
-            completion = response.wait(min(timeout_ms, _WAIT_MS), False)
+            completion = response.wait(min(timeout_ms, WAIT_MS), False)
         while completion is None:
             if self._completions.has_failed_pending:
                 raise Closed(is_meanwhile=True)
             is_main = threading.current_thread() is threading.main_thread()
-            limit_ms = _WAIT_MS if is_main else _QUIET_WAIT_MS
+            limit_ms = WAIT_MS if is_main else _QUIET_WAIT_MS
             if gives_up and timeout_ms is not None:
                 limit_ms = min(limit_ms, round((deadline - time.monotonic()) * 1000))
                 if limit_ms <= 0:

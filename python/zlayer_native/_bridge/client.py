@@ -4,9 +4,10 @@ import json
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, cast
 
+from zlayer_native._bridge.blocking_calls import WAIT_MS
 from zlayer_native._bridge.requests import Requests, encode_request
 from zlayer_native._bridge.settling import once_settled
-from zlayer_native._native import ClusterClient
+from zlayer_native._native import ClusterClient, DirectReads
 from zlayer_native.errors import (
     NodeNotFound,
     NoLeader,
@@ -113,6 +114,13 @@ class Client(Requests):
             error.add_note(f"the timeout of the request was {self.timeout:g} s")
         if reason := self._client.last_error():
             error.add_note(f"the last try: {reason}")
+
+    def direct_reads(self, loop_thread: int) -> DirectReads:
+        """Return the first attempts of blocking reads. They add at most 2 % to a timeout."""
+        limit_us = 1000 * WAIT_MS
+        if self._timeout_ms is not None:
+            limit_us = min(limit_us, 20 * self._timeout_ms)
+        return self._client.direct_reads(limit_us, loop_thread)
 
     async def read_value(self, key: str, *, stale: bool) -> KeyValue | None:
         """Return a value; see `Coordination.read_value`."""

@@ -11,8 +11,8 @@ from zlayer_native._bridge.errors import error_of
 from zlayer_native.errors import Closed, CoreStopped, NoLeader, OutcomeUnknown, ZLayerError
 from zlayer_native.system.process_bound import check_process
 
-#: `json.loads` detects the encoding of bytes first, which is needless: the core writes UTF-8.
-_decode = json.JSONDecoder().decode
+#: Unlike `json.loads`, this detects no encoding and skips no white space: the core needs neither.
+_decode = json.JSONDecoder().raw_decode
 
 #: A ticket, and the outcome or the error as JSON. An outcome is JSON in `bytes`, or an object.
 Completion = tuple[int, object, str | None]
@@ -152,7 +152,7 @@ class Completions:
         """Return a completion's outcome, or raise its error."""
         _, outcome, error = completion
         if outcome is not None:
-            return _decode(outcome.decode()) if type(outcome) is bytes else outcome
+            return _decode(outcome.decode())[0] if type(outcome) is bytes else outcome
         failure = error_of(json.loads(error or "{}"))
         if self.describe_server and isinstance(failure, NoLeader | OutcomeUnknown):
             failure.args = (f"{failure}; {self.describe_server()}",)

@@ -152,8 +152,8 @@ class Coordination(Values, Protocol):
     async def release_in_caller(self, name: str, lease: LockLease) -> None:
         """As `release`, but block the calling thread. The lease's `ended` never completes then."""
 
-    def forget_lock(self, name: str, fence: int) -> None:
-        """Stop renewing a lock that a write has released."""
+    def forget_lock(self, name: str, lease: LockLease, *, reports_end: bool) -> None:
+        """Stop renewing a lock that a write has released. `ended` completes if `reports_end`."""
 
     async def lock_holder(self, name: str) -> LockHolder | None:
         """Return the current holder of a lock, or None if the lock is free."""

@@ -40,6 +40,7 @@ pub struct PendingCompletion {
     ticket: u64,
     /// Whether it counts against `commands_max`.
     is_counted: bool,
+    is_discarded: bool,
     result: Option<Result<AdminResponse, AdminError>>,
 }
 
@@ -154,7 +155,8 @@ impl Completions {
     }
 
     fn pending(self: &Arc<Self>, ticket: u64, is_counted: bool) -> PendingCompletion {
-        PendingCompletion { completions: Arc::clone(self), ticket, is_counted, result: None }
+        let completions = Arc::clone(self);
+        PendingCompletion { completions, ticket, is_counted, is_discarded: false, result: None }
     }
 
     /// Take at most `max` answers, oldest first, and whether more wait.
@@ -171,15 +173,22 @@ impl PendingCompletion {
     pub fn complete(mut self, result: Result<AdminResponse, AdminError>) {
         self.result = Some(result);
     }
+
+    /// End the request without an answer.
+    pub fn discard(mut self) {
+        self.is_discarded = true;
+    }
 }
 
 impl Drop for PendingCompletion {
     fn drop(&mut self) {
-        let result = self.result.take().unwrap_or_else(stopped);
         let mut queue = self.completions.queue();
         queue.in_progress -= usize::from(self.is_counted);
-        // This happens in `drop`, so that a request is answered even if its thread ends.
-        self.completions.deliver(queue, once(Completion { ticket: self.ticket, result }));
+        if !self.is_discarded {
+            // This happens in `drop`, so that a request is answered even if its thread ends.
+            let result = self.result.take().unwrap_or_else(stopped);
+            self.completions.deliver(queue, once(Completion { ticket: self.ticket, result }));
+        }
     }
 }
 

@@ -1,7 +1,8 @@
 //! A socket for which the calling thread waits itself, if it may, and otherwise the runtime.
 //!
 //! A blocking caller polls its own call under a [`WaitInCaller`]. A prompt response then wakes no
-//! other thread. A late one leaves the future pending, so that a runtime can finish it.
+//! other thread. A late one leaves the future pending, so that a runtime can finish it. Outside a
+//! runtime, it is an error.
 
 use std::cell::Cell;
 use std::io;
@@ -16,6 +17,7 @@ use rustix::io::Errno;
 use rustix::net::SendFlags;
 use tokio::io::unix::AsyncFd;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::runtime::Handle;
 
 thread_local! {
     /// Until when this thread may wait for a socket.
@@ -60,6 +62,7 @@ pub fn is_quiet(socket: &OwnedFd) -> bool {
 
 #[allow(unsafe_code, reason = "tokio has no safe way to watch a shared descriptor")]
 fn register(socket: &Arc<OwnedFd>) -> io::Result<AsyncFd<Arc<OwnedFd>>> {
+    Handle::try_current().map_err(|_| io::ErrorKind::TimedOut)?;
     // SAFETY: the registration owns a reference to the descriptor, which keeps it open and unchanged.
     Ok(unsafe { AsyncFd::register(Arc::clone(socket)) }?)
 }
@@ -166,6 +169,14 @@ mod tests {
         let _waiting = WaitInCaller::allow(Duration::from_secs(60));
         assert_eq!(CallerSocket::new(socket).read_u8().now_or_never().unwrap().unwrap(), 7);
         sending.join().unwrap().unwrap();
+    }
+
+    #[test]
+    fn a_read_that_outlasts_the_limit_fails_without_a_runtime() {
+        let (socket, _peer) = pair();
+        let _waiting = WaitInCaller::allow(Duration::from_millis(1));
+        let read = CallerSocket::new(socket).read_u8().now_or_never().unwrap();
+        assert_eq!(read.unwrap_err().kind(), io::ErrorKind::TimedOut);
     }
 
     #[tokio::test]

@@ -10,6 +10,7 @@ use zlayer_client::locks::LockRequest;
 use zlayer_core::command::HeldLock;
 
 use crate::completion::{CompletionTuple, completion_tuples};
+use crate::direct_reads::DirectReads;
 use crate::errors::CoreError;
 use crate::owner_process::OwnerProcess;
 use crate::response::ExpectedResponse;
@@ -69,6 +70,12 @@ impl ClusterClient {
         Ok(())
     }
 
+    fn direct_reads(&self, limit_us: u64, loop_thread: libc::pthread_t) -> PyResult<DirectReads> {
+        self.owner.check()?;
+        let reads = self.client.direct_reads(Duration::from_micros(limit_us));
+        Ok(DirectReads { owner: self.owner, reads, loop_thread })
+    }
+
     #[pyo3(signature = (writes, timeout_ms=None))]
     fn write(
         &self,
@@ -123,9 +130,9 @@ impl ClusterClient {
         Ok(())
     }
 
-    fn forget_lock(&self, name: String, fence: u64) -> PyResult<()> {
+    fn forget_lock(&self, name: String, fence: u64, reports_end: bool) -> PyResult<()> {
         self.owner.check()?;
-        self.client.forget_lock(&HeldLock { name, fence });
+        self.client.forget_lock(&HeldLock { name, fence }, reports_end);
         Ok(())
     }
 

@@ -8,6 +8,7 @@ use pyo3::intern;
 use pyo3::prelude::*;
 use pyo3::sync::PyOnceLock;
 use pyo3::types::{PyBytes, PyFloat, PyList, PyString, PyTuple, PyType};
+use zlayer_client::client::ValueView;
 use zlayer_core::record::ValueRecord;
 use zlayer_core::state::ExpiryTime;
 use zlayer_core::time::UnixMs;
@@ -17,7 +18,8 @@ static CLASS: PyOnceLock<Py<PyType>> = PyOnceLock::new();
 
 /// The fields of a `KeyValue`.
 pub(crate) struct Fields<'a> {
-    key: &'a str,
+    /// UTF-8, which Python checks anyway.
+    key: &'a [u8],
     value: &'a [u8],
     revision: u64,
     created_revision: u64,
@@ -27,19 +29,28 @@ pub(crate) struct Fields<'a> {
 impl<'a> From<&'a StoredValue> for Fields<'a> {
     fn from(stored: &'a StoredValue) -> Self {
         let &StoredValue { ref key, ref value, revision, created_revision, expires_ms } = stored;
-        Self { key, value: &value.0, revision, created_revision, expires_ms }
+        Self { key: key.as_bytes(), value: &value.0, revision, created_revision, expires_ms }
     }
 }
 
 impl<'a> From<(&'a ValueRecord, ExpiryTime)> for Fields<'a> {
     fn from((record, time): (&'a ValueRecord, ExpiryTime)) -> Self {
         Self {
-            key: record.key(),
+            key: record.key_bytes(),
             value: record.value(),
             revision: record.revision(),
             created_revision: record.created_revision(),
             expires_ms: time.expires_ms(record),
         }
+    }
+}
+
+impl<'a> From<ValueView<'a>> for Fields<'a> {
+    fn from(
+        ValueView { key, value, revision, created_revision, expires_ms }: ValueView<'a>,
+    ) -> Self {
+        let expires_ms = (expires_ms != 0).then_some(UnixMs(expires_ms));
+        Self { key, value, revision, created_revision, expires_ms }
     }
 }
 
@@ -65,13 +76,22 @@ pub(crate) fn key_value<'a>(
     py: Python<'_>,
     fields: impl Into<Fields<'a>>,
 ) -> PyResult<Bound<'_, PyAny>> {
+    keyed_value(py, fields).map(|(_, instance)| instance)
+}
+
+/// Create a `KeyValue`, and return its key too.
+pub(crate) fn keyed_value<'a>(
+    py: Python<'_>,
+    fields: impl Into<Fields<'a>>,
+) -> PyResult<(Bound<'_, PyAny>, Bound<'_, PyAny>)> {
     let Fields { key, value, revision, created_revision, expires_ms } = fields.into();
+    let key = PyString::from_bytes(py, key)?.into_any();
     let instance = new_instance(CLASS.import(py, "zlayer_native.model.values", "KeyValue")?)?;
     // Without an expiry, the class's default applies.
     let expiry = expires_ms
         .map(|at| (intern!(py, "expires_at"), PyFloat::new(py, unix_seconds(at)).into_any()));
     let fields = [
-        (intern!(py, "key"), PyString::new(py, key).into_any()),
+        (intern!(py, "key"), key.clone()),
         (intern!(py, "value"), PyBytes::new(py, value).into_any()),
         (intern!(py, "revision"), revision.into_pyobject(py)?.into_any()),
         (intern!(py, "created_revision"), created_revision.into_pyobject(py)?.into_any()),
@@ -89,7 +109,7 @@ pub(crate) fn key_value<'a>(
     // SAFETY: the GIL is held, and the instances of a Python class with a `__dict__` support the
     // collector. Their deallocation accepts an untracked instance.
     unsafe { ffi::PyObject_GC_UnTrack(instance.as_ptr().cast()) };
-    Ok(instance)
+    Ok((key, instance))
 }
 
 /// Do what `class.__new__(class)` does.

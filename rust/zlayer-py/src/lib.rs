@@ -18,6 +18,7 @@ mod arguments;
 mod backup;
 mod client;
 mod completion;
+mod direct_reads;
 mod errors;
 mod fork_barrier;
 mod grants;
@@ -51,6 +52,8 @@ mod _native {
     };
     #[pymodule_export]
     use crate::client::ClusterClient;
+    #[pymodule_export]
+    use crate::direct_reads::DirectReads;
     #[pymodule_export]
     use crate::grants::grants_allow;
     #[pymodule_export]

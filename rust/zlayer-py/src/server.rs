@@ -120,9 +120,9 @@ impl ServerNode {
         Ok(())
     }
 
-    fn forget_lock(&self, name: String, fence: u64) -> PyResult<()> {
+    fn forget_lock(&self, name: String, fence: u64, reports_end: bool) -> PyResult<()> {
         self.owner.check()?;
-        self.node.forget_lock(&HeldLock { name, fence });
+        self.node.forget_lock(&HeldLock { name, fence }, reports_end);
         Ok(())
     }
 

@@ -164,6 +164,80 @@ def test_values_of_any_size_arrive_whole(caller, size):
     assert {item.key: item.value for item in caller.values.items(f"sized/{size}/")} == values
 
 
+def read_directly(read: Callable[[], object]) -> object:
+    """Returns the result of a first attempt. A busy machine can make any attempt too slow."""
+    results = []
+    eventually(
+        lambda: results.append(read()) or results[-1] is not NotImplemented,
+        within=PATIENCE,
+        what="a first attempt succeeds",
+    )
+    return results[-1]
+
+
+@pytest.mark.parametrize("size", [0, 100, 400_000])
+def test_a_first_attempt_reads_what_the_ordinary_call_reads(caller, size):
+    values, first_attempt = caller.values, caller.values._direct_reads
+    keys = [f"größe/{size}/{number}" for number in range(4)]
+    for key, ttl in zip(keys, [None, 3600, None, 7200], strict=True):
+        values.put(key, "older")
+        values.put(key, os.urandom(size), ttl=ttl)
+    asked = [*reversed(keys), "absent", keys[0]]
+
+    expected = values.get_many(asked, timeout=PATIENCE)  # A timeout makes it an ordinary call.
+    assert list(expected) == keys
+    assert [entry.expires_at is None for entry in expected.values()] == [True, False] * 2
+    found = read_directly(lambda: first_attempt.get_many(asked, False))
+    assert list(found.items()) == list(expected.items())
+    for key in asked:
+        assert read_directly(lambda key=key: first_attempt.get(key, False)) == expected.get(key)
+
+
+def test_keys_come_from_any_iterable(caller):
+    caller.values.put("iterable", "1")
+    for keys in (("iterable",), {"iterable"}, iter(["absent", "iterable"])):
+        assert list(caller.values.get_many(keys)) == ["iterable"]
+    assert caller.values.get_many([]) == {}
+
+
+@pytest.mark.parametrize(
+    "key",
+    ["", "a\0", "\ud800", "é" * 600, "a" * 2000, b"a", 1, None],
+    ids=lambda key: repr(key)[:9],
+)
+def test_an_odd_key_has_the_outcome_of_the_ordinary_call(caller, key):
+    def outcome(read: Callable[..., object], argument: object, **options: float) -> object:
+        try:
+            return read(argument, **options)
+        except (TypeError, zl.InvalidRequest) as error:
+            return repr(error)
+
+    for read, argument in ((caller.values.get, key), (caller.values.get_many, ["a", key])):
+        assert outcome(read, argument) == outcome(read, argument, timeout=PATIENCE)
+
+
+def test_a_read_outlasts_a_pause_of_the_server(cluster, client):
+    revision = client.values.put("paused", "1")
+    with ThreadPoolExecutor(1) as thread:
+        with paused(cluster):
+            reading = thread.submit(client.values.get, "paused")
+            time.sleep(0.2)  # Longer than the first attempt waits.
+        assert reading.result(PATIENCE).revision == revision
+    assert client.values.get("absent") is None
+
+
+def test_a_read_is_refused_on_the_loops_thread_and_after_closing(cluster):
+    async def read() -> object:
+        return values.get("absent")
+
+    with cluster.client() as client:
+        values = directly_connected(client).values
+        with pytest.raises(zl.ZLayerError, match="would wait for itself"):
+            client._loop.run(read())
+    with pytest.raises(zl.Closed):
+        values.get("absent")
+
+
 def test_many_threads_share_a_few_sockets_and_count_exactly(caller):
     def count(_: int) -> list[int]:
         return [caller.values.increment("threads/count") for _ in range(20)]
@@ -228,10 +302,17 @@ def test_no_write_fails_or_repeats_when_the_serving_process_exits(tmp_path: Path
             assert guest.values.increment("count", timeout=PATIENCE) == count
 
 
-def test_a_free_lock_needs_no_event_loop(caller):
+def without_event_loop[T](caller: blocking.Client | blocking.Cluster, work: Callable[[], T]) -> T:
     is_done = threading.Event()
     caller._loop._loop.call_soon_threadsafe(is_done.wait, PATIENCE * 2)
+    with ThreadPoolExecutor(1) as thread:
+        try:
+            return thread.submit(work).result(PATIENCE)
+        finally:
+            is_done.set()
 
+
+def test_a_free_lock_needs_no_event_loop(caller):
     def lock_twice() -> list[int]:
         fences = []
         for _ in range(2):
@@ -239,12 +320,21 @@ def test_a_free_lock_needs_no_event_loop(caller):
                 fences.append(lock.fence)
         return fences
 
-    with ThreadPoolExecutor(1) as thread:
-        try:
-            first, second = thread.submit(lock_twice).result(PATIENCE)
-        finally:
-            is_done.set()
+    first, second = without_event_loop(caller, lock_twice)
     assert first < second
+
+
+def test_a_waiting_item_is_claimed_without_the_event_loop(caller):
+    queue = caller.work_queue("waiting")
+
+    def pass_on(value: bytes) -> bytes:
+        queue.put(value)
+        with queue.claim() as item:
+            return item.value
+
+    assert pass_on(b"first") == b"first"
+    assert without_event_loop(caller, lambda: pass_on(b"second")) == b"second"
+    assert queue.count() == 0
 
 
 def test_an_interrupted_waiter_leaves_the_queue(client):

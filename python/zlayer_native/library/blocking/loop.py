@@ -135,7 +135,7 @@ class EventLoopThread:
                 target=self._serve, args=(signals,), name="zlayer-cluster", daemon=True
             )
             self._thread.start()
-            self._thread_id = self._thread.ident
+            self.thread_id = self._thread.ident
             self._is_started.set()
             # After the exit handlers, daemon threads are frozen, and any wait for them would hang.
             atexit.register(self.end, _EXIT_SECS)
@@ -231,7 +231,7 @@ class EventLoopThread:
     def run_in_caller[T](self, work: Coroutine[Any, Any, T]) -> T:
         """Run a coroutine that never suspends in the calling thread; raises as `run`."""
         try:
-            if os.getpid() != self._process or threading.get_ident() == self._thread_id:
+            if os.getpid() != self._process or threading.get_ident() == self.thread_id:
                 self._check_caller()
             if self._is_over:
                 raise Closed

@@ -8,12 +8,20 @@ from zlayer_native.library.blocking.loop import EventLoopThread
 from zlayer_native.library.values.bound_values import Lease
 from zlayer_native.library.values.kv import KV
 from zlayer_native.library.values.lifetime import Lifetime
+from zlayer_native.model.values import KeyValue
 
 
 class Run(Protocol):
     """Runs a coroutine to its end."""
 
     def __call__[T](self, work: Coroutine[Any, Any, T], /) -> T: ...  # noqa: D102
+
+
+class DirectReads(Protocol):
+    """The first attempt of a read. It returns `NotImplemented` if the ordinary call is needed."""
+
+    def get(self, key: object, stale: object) -> KeyValue | None: ...  # noqa: D102
+    def get_many(self, keys: object, stale: object) -> dict[str, KeyValue]: ...  # noqa: D102
 
 
 class BlockingStore(Protocol):
@@ -65,3 +73,11 @@ def value_calls(values: KV, loop: EventLoopThread) -> tuple[KV, Run]:
         return values, loop.run
     lifetime = _LifetimeOnLoop(values._lifetime, loop)
     return _PlainKV(in_calling_thread(), lifetime), loop.run_in_caller
+
+
+def direct_reads(calls: KV, loop: EventLoopThread) -> DirectReads | None:
+    """Return the first attempts of the reads on a store from `value_calls`, if it has a socket."""
+    if isinstance(calls, _PlainKV) and (begin := getattr(calls._core, "direct_reads", None)):
+        reads: DirectReads = begin(loop.thread_id)
+        return reads
+    return None

@@ -8,7 +8,7 @@ from zlayer_native._public import public_blocking
 from zlayer_native.library.blocking.iterators import ClosableIterator
 from zlayer_native.library.blocking.loop import EventLoopThread
 from zlayer_native.library.blocking.mirror import Mirror
-from zlayer_native.library.blocking.value_calls import value_calls
+from zlayer_native.library.blocking.value_calls import direct_reads, value_calls
 from zlayer_native.library.values.kv import Bound, IfHeld
 from zlayer_native.library.values.value_types import (
     ChangeBatch,
@@ -31,6 +31,7 @@ class KV(ProcessBound):
         self._inner: original.KV = cluster.values
         self._loop = loop
         self._calls, self._run = value_calls(self._inner, loop)
+        self._direct_reads = direct_reads(self._calls, loop)
 
     def _describe(self) -> str:
         return self._inner._describe()
@@ -39,12 +40,20 @@ class KV(ProcessBound):
         self, key: str, *, stale: bool = False, timeout: Duration | None = None
     ) -> KeyValue | None:
         """Return a key with its value, or None if the key does not exist."""
+        if timeout is None and self._direct_reads is not None:
+            found = self._direct_reads.get(key, stale)
+            if found is not NotImplemented:
+                return found
         return self._run(self._calls.get(key, stale=stale, timeout=timeout))
 
     def get_many(
         self, keys: Iterable[str], *, stale: bool = False, timeout: Duration | None = None
     ) -> dict[str, KeyValue]:
         """Return those of up to 10,000 keys that exist, sorted and all read at one revision."""
+        if timeout is None and self._direct_reads is not None:
+            found = self._direct_reads.get_many(keys, stale)
+            if found is not NotImplemented:
+                return found
         return self._run(self._calls.get_many(keys, stale=stale, timeout=timeout))
 
     def count(

@@ -259,7 +259,8 @@ class Acquisitions:
     def forget(self, hold: Hold) -> None:
         """End an acquisition that a write has released."""
         hold.is_released_by_write = True
-        self.core.forget_lock(self.name, hold.fence)
+        if hold.lease is not None:
+            self.core.forget_lock(self.name, hold.lease, reports_end=hold.needs_loop)
 
     def release_soon(self, hold: Hold) -> None:
         """Release an acquisition without waiting, from any thread, even before it is granted."""

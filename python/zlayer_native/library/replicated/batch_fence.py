@@ -32,7 +32,7 @@ class BatchFence(Fence):
             call.finished.done() for call in self.calls
         )
 
-    async def protect[T](self, write: Callable[[Sequence[LockCondition]], Awaitable[T]]) -> T:
+    def protect[T](self, write: Callable[[Sequence[LockCondition]], Awaitable[T]]) -> Awaitable[T]:
         """As `Fence.protect`, and also raise `LockNotHeld` if `is_withdrawn`."""
 
         async def write_unless_withdrawn(locks: Sequence[LockCondition]) -> T:
@@ -40,4 +40,4 @@ class BatchFence(Fence):
                 raise LockNotHeld("another call of its commit was cancelled, and has left its lock")
             return await write(locks)
 
-        return await super().protect(write_unless_withdrawn)
+        return super().protect(write_unless_withdrawn)

@@ -42,12 +42,19 @@ class Fence:
                     fence=hold.fence,
                 )
 
-    async def protect[T](self, write: Callable[[Sequence[LockCondition]], Awaitable[T]]) -> T:
+    def protect[T](self, write: Callable[[Sequence[LockCondition]], Awaitable[T]]) -> Awaitable[T]:
         """Call `write` with the locks that the servers must check, the innermost first.
 
         Raises:
             LockNotHeld: one of the locks has ended; nothing was written.
         """
+        if self.holds:
+            return self._protect_holds(write)
+        return write(() if self.required is None else (self.required,))
+
+    async def _protect_holds[T](
+        self, write: Callable[[Sequence[LockCondition]], Awaitable[T]]
+    ) -> T:
         while True:
             holds = {hold.fence: hold for hold in reversed(self.holds) if not hold.is_released}
             self.check()  # After the selection, so that a lock can't be lost and released between.
@@ -63,3 +70,7 @@ class Fence:
                 if hold.is_lost:
                     raise
                 # A normal release has overtaken the write, which then no longer needs that lock.
+
+
+#: The fence of a write that depends on no lock.
+NO_FENCE = Fence()

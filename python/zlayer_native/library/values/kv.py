@@ -11,7 +11,7 @@ from zlayer_native._public import public
 from zlayer_native.errors import CounterOverflow, InvalidRequest
 from zlayer_native.library.locks.hold import entered_holds
 from zlayer_native.library.values.bound_values import BoundValue
-from zlayer_native.library.values.fence import Fence
+from zlayer_native.library.values.fence import NO_FENCE, Fence
 from zlayer_native.library.values.known_values import KnownValues
 from zlayer_native.library.values.lifetime import Lifetime
 from zlayer_native.library.values.local_copy import LocalCopy
@@ -91,7 +91,7 @@ class KV(ProcessBound):
         if if_held is None:
             return Fence.of_context(self._core.caller)
         if if_held is False:
-            return Fence()
+            return NO_FENCE
         if isinstance(if_held, Fence):
             return if_held
         held = self._held_lock(if_held, "if_held")
@@ -99,6 +99,8 @@ class KV(ProcessBound):
 
     def _intact_fence(self, if_held: IfHeld) -> Fence:
         """As `_fence`, but report a lost lock now, and so before a lost bound value."""
+        if if_held is False or (if_held is None and not entered_holds()):
+            return NO_FENCE
         fence = self._fence(if_held)
         fence.check()
         return fence
@@ -202,8 +204,8 @@ class KV(ProcessBound):
         if if_revision is not None:
             checked_revision(if_revision, "if_revision")
         core = self._core if timeout is None else self._within(timeout)
-        fence = None if if_held is None and not entered_holds() else self._intact_fence(if_held)
-        if bound is False and not fence and ttl is None:
+        fence = self._intact_fence(if_held)
+        if bound is False and ttl is None and (fence is NO_FENCE or not fence):
             return await self._bound_values.overwrite(
                 core, (key,), lambda: core.put_value(key, content, if_revision)
             )
@@ -212,7 +214,7 @@ class KV(ProcessBound):
 
         def write(binding: Binding | None) -> Awaitable[int]:
             writes = [(key, content, None if binding is None else json.dumps(binding))]
-            return _transact(core, writes, conditions, ttls_ms, fence or Fence())
+            return _transact(core, writes, conditions, ttls_ms, fence)
 
         if bound is True:
             lease = await self._lifetime.lease(core.timeout)

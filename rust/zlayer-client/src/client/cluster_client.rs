@@ -23,6 +23,7 @@ use zlayer_requests::{AdminResponse, ValueWrite};
 
 use super::calls::Calls;
 use super::connector::Connector;
+use super::direct_reads::DirectReads;
 use super::remote_locks::RemoteLocks;
 use super::requests::ClientRequest;
 use super::watches::{Watched, Watches};
@@ -251,6 +252,11 @@ impl ClusterClient {
         }
     }
 
+    /// Return the first attempts of blocking reads, each of which waits for at most `limit`.
+    pub fn direct_reads(&self, limit: Duration) -> DirectReads {
+        DirectReads { channel: self.calls.channel.clone(), stopping: self.stopping.clone(), limit }
+    }
+
     /// Execute independent writes, each at most once, in as few calls as possible. Each write gets
     /// a response under its own ticket, at the latest after `timeout`.
     pub fn write(&self, writes: Vec<(u64, ValueWrite)>, timeout: Option<Duration>) {
@@ -349,9 +355,9 @@ impl ClusterClient {
         self.lock_client.cancel(ticket);
     }
 
-    /// Stop renewing a lock that a write has released.
-    pub fn forget_lock(&self, lock: &HeldLock) {
-        self.lock_client.forget(lock);
+    /// Stop renewing a lock that a write has released; see `LockClient::forget`.
+    pub fn forget_lock(&self, lock: &HeldLock, reports_end: bool) {
+        self.lock_client.forget(lock, reports_end);
     }
 
     /// Whether a lock is still held, by the clock.

@@ -9,6 +9,7 @@
 mod calls;
 mod cluster_client;
 mod connector;
+mod direct_reads;
 mod documents;
 mod guest_connector;
 mod remote_locks;
@@ -21,5 +22,6 @@ mod updates;
 mod watches;
 
 pub use cluster_client::{ClientOptions, ClusterClient};
+pub use direct_reads::{DirectReads, EncodedValues, ValueView};
 pub use requests::{ClientRequest, WantedMaterial};
 pub use watches::Watched;

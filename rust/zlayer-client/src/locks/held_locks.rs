@@ -15,6 +15,8 @@ const ABANDONED_MAX: usize = 256;
 /// Why a lock was taken out of [`HeldLocks`].
 pub(super) enum Removal {
     Released,
+    /// As `Released`, and nobody waits for a report of the end.
+    Forgotten,
     /// A check found that the lease's deadline had passed.
     Expired,
 }
@@ -68,8 +70,8 @@ impl HeldLocks {
     }
 
     /// Remove a lock, if it is held.
-    pub(super) fn remove(&self, lock: &HeldLock) {
-        self.locks().remove(lock, Removal::Released);
+    pub(super) fn remove(&self, lock: &HeldLock, why: Removal) {
+        self.locks().remove(lock, why);
     }
 
     /// Remember a lock that was lost, or whose release failed. The servers may keep it for another

@@ -207,12 +207,13 @@ impl LockClient {
             biased;
             removal = removed => match removal {
                 Ok(Removal::Expired) => Some(EXPIRED.to_owned()),
+                Ok(Removal::Forgotten) => return ended.discard(),
                 _ => return report_end(ended, None),
             },
             () = cancelled.cancelled() => None,
             reason = self.keep_renewing(&mut lease) => Some(reason),
         };
-        self.held.remove(&lock);
+        self.held.remove(&lock, Removal::Released);
         if self.is_closing() {
             // The holder is told first, since another process may get the lock right after.
             report_end(ended, lost.or_else(|| Some(CLOSED.into())));
@@ -384,9 +385,10 @@ impl LockClient {
         }
     }
 
-    /// Stop renewing a lock that a write has released, as the completion of an item does.
-    pub fn forget(&self, lock: &HeldLock) {
-        self.held.remove(lock);
+    /// Stop renewing a lock that a write has released, as the completion of an item does. Unless
+    /// `reports_end`, the request's `ended` is not completed, which would wake an event loop.
+    pub fn forget(&self, lock: &HeldLock, reports_end: bool) {
+        self.held.remove(lock, if reports_end { Removal::Released } else { Removal::Forgotten });
     }
 
     /// Stop renewing a lock, and return the task that releases it.
@@ -398,7 +400,7 @@ impl LockClient {
         lock: HeldLock,
     ) -> impl Future<Output = Answer> + Send + use<> {
         let task = self.tasks.begin();
-        self.held.remove(&lock);
+        self.held.remove(&lock, Removal::Released);
         let client = Arc::clone(self);
         async move {
             let answer = client.send_release(lock).await;

@@ -1,7 +1,9 @@
 //! Shares the current connection between the task that keeps it open and the callers that use it.
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use bytes::Bytes;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, watch};
 use zlayer_net::frames::WATCHES_MAX;
 
@@ -76,6 +78,9 @@ impl Drop for ChannelSlot {
 impl Channel {
     /// Wait for a connection; `None` once the connection's owner is gone.
     pub(crate) async fn connection(&self) -> Option<(ConnectionNumber, Client)> {
+        if let Some(connection) = self.current.borrow().clone() {
+            return Some(connection);
+        }
         let mut current = self.current.clone();
         loop {
             if let Some(connection) = current.borrow_and_update().clone() {
@@ -84,6 +89,13 @@ impl Channel {
             self.wanted.notify_one();
             current.changed().await.ok()?;
         }
+    }
+
+    /// Make a call that may be repeated on an idle direct connection, and block for at most `limit`.
+    /// Returns the response's body if there is such a connection, and the call has succeeded.
+    pub(crate) fn try_directly(&self, request: &[u8], limit: Duration) -> Option<Bytes> {
+        let pool = self.current.borrow().as_ref()?.1.direct_pool()?;
+        pool.try_call(request, limit)
     }
 
     /// Wait until a different connection has replaced connection `number`.

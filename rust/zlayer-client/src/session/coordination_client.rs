@@ -1,11 +1,13 @@
 //! The methods of `CoordinationService` on one connection.
 
 use std::ops::{Deref, DerefMut};
+use std::sync::Arc;
 
 use tonic::{Response, Status, Streaming};
 use zlayer_wire::v1::coordination_service_client::CoordinationServiceClient;
 use zlayer_wire::{Message, calls, v1, with_frequent_calls};
 
+use super::direct_pool::DirectPool;
 use super::framed_client::FramedClient;
 use super::framed_response::{FramedResponse, RESPONSE_BYTES_MAX};
 use super::h2_client::H2Client;
@@ -13,7 +15,11 @@ use super::h2_client::H2Client;
 /// Makes calls on one connection. Over the compact transport, the frequent methods write and read
 /// their frames themselves. All others are those of the generated client.
 #[derive(Clone)]
-pub(crate) struct Client {
+pub(crate) struct Client(Arc<Transports>);
+
+/// Shared by the clones of a client, until one of them needs the generated client mutably.
+#[derive(Clone)]
+struct Transports {
     generated: CoordinationServiceClient<H2Client>,
     /// `None` over HTTP/2.
     frames: Option<FramedClient>,
@@ -42,7 +48,13 @@ impl Client {
     pub(super) fn new(requests: H2Client, origin: http::Uri) -> Self {
         let frames = requests.framed_client().cloned();
         let generated = CoordinationServiceClient::with_origin(requests, origin);
-        Self { generated: generated.max_decoding_message_size(RESPONSE_BYTES_MAX), frames }
+        let generated = generated.max_decoding_message_size(RESPONSE_BYTES_MAX);
+        Self(Arc::new(Transports { generated, frames }))
+    }
+
+    /// Return the direct connections, if this client has any.
+    pub(super) fn direct_pool(&self) -> Option<Arc<DirectPool>> {
+        self.0.frames.as_ref()?.direct.clone()
     }
 }
 
@@ -56,8 +68,8 @@ macro_rules! frequent_methods {
                 &mut self,
                 request: v1::$request,
             ) -> Result<Response<v1::$response>, Status> {
-                let Some(frames) = &self.frames else {
-                    return Box::pin(self.generated.$method(request)).await;
+                let Some(frames) = &self.0.frames else {
+                    return Box::pin(self.deref_mut().$method(request)).await;
                 };
                 let request = calls::encode_request(stringify!($name), &request);
                 frames.call(request).await?.only_message().await.map(Response::new)
@@ -67,8 +79,8 @@ macro_rules! frequent_methods {
                 &mut self,
                 request: v1::$parts_request,
             ) -> Result<Response<Parts<v1::$part>>, Status> {
-                let Some(frames) = &self.frames else {
-                    let response = Box::pin(self.generated.$parts_method(request)).await?;
+                let Some(frames) = &self.0.frames else {
+                    let response = Box::pin(self.deref_mut().$parts_method(request)).await?;
                     return Ok(response.map(Box::new).map(Parts::Grpc));
                 };
                 let request = calls::encode_request(stringify!($parts_name), &request);
@@ -84,12 +96,12 @@ impl Deref for Client {
     type Target = CoordinationServiceClient<H2Client>;
 
     fn deref(&self) -> &Self::Target {
-        &self.generated
+        &self.0.generated
     }
 }
 
 impl DerefMut for Client {
     fn deref_mut(&mut self) -> &mut Self::Target {
-        &mut self.generated
+        &mut Arc::make_mut(&mut self.0).generated
     }
 }

@@ -9,10 +9,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncWrite};
 use zlayer_net::caller_socket::is_quiet;
-use zlayer_net::frames::{CREDIT_BYTES, Frame, FrameKind, FrameReader, FrameWriter, PART_BYTES};
+use zlayer_net::frames::{
+    CREDIT_BYTES, Frame, FrameKind, FrameReader, FrameWriter, OK_TRAILERS, PART_BYTES,
+};
 use zlayer_net::inherited::ForkEntry;
 
-use super::framed_calls::Received;
+use super::framed_calls::{Received, append};
 use super::link_event::MESSAGE_BYTES_MAX;
 
 /// The number of every call. A call has ended on the server before its caller can make the next.
@@ -110,6 +112,18 @@ impl DirectConnection {
             };
             self.stream.consume(bytes.len());
             self.incoming.push(bytes);
+        }
+    }
+
+    /// Make a whole call. Returns the response's body, or `None` if the server has refused the call.
+    pub(super) async fn call(&mut self, request: &[u8]) -> Result<Option<Bytes>, Broken> {
+        self.send(request).await?;
+        let mut body = Bytes::new();
+        loop {
+            match self.receive().await? {
+                Received::Part(part) => append(&mut body, part),
+                Received::End(trailers) => return Ok((trailers == OK_TRAILERS).then_some(body)),
+            }
         }
     }
 

@@ -5,6 +5,8 @@ use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
+use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
@@ -53,6 +55,23 @@ struct PoolState {
     next_dial: Instant,
 }
 
+impl PoolState {
+    fn since_shared(&self, now: Instant) -> Duration {
+        self.shared_at.map_or(Duration::MAX, |then| now - then)
+    }
+
+    /// Take an idle connection, unless the shared connection is due for a call.
+    fn take_idle(&mut self, now: Instant) -> Option<Pooled> {
+        while self.since_shared(now) < SHARED_IDLE_MAX {
+            let pooled = self.idle.pop()?;
+            if now - pooled.used_at < DIRECT_IDLE_MAX {
+                return Some(Pooled { used_at: now, ..pooled });
+            }
+        }
+        None
+    }
+}
+
 struct Pooled {
     connection: DirectConnection,
     used_at: Instant,
@@ -99,6 +118,16 @@ impl DirectPool {
         Some(DirectCall { pool: Arc::clone(self), pooled: Some(pooled) })
     }
 
+    /// Make a call that may be repeated in this thread alone, which waits for at most `limit` or
+    /// until a signal arrives. Returns the response's body if the call has succeeded.
+    pub(super) fn try_call(&self, request: &[u8], limit: Duration) -> Option<Bytes> {
+        let mut pooled = self.state().take_idle(Instant::now())?;
+        let _waiting = WaitInCaller::allow(limit);
+        let body = pooled.connection.call(request).now_or_never()?.ok()?;
+        self.state().idle.push(pooled);
+        body
+    }
+
     /// Take an idle connection for a blocking caller. Without one, dial for later calls.
     fn take(self: &Arc<Self>) -> Option<Pooled> {
         if !WaitInCaller::is_allowed() {
@@ -106,14 +135,12 @@ impl DirectPool {
         }
         let now = Instant::now();
         let mut state = self.state();
-        let since_shared = state.shared_at.map_or(Duration::MAX, |then| now - then);
-        while since_shared < SHARED_IDLE_MAX
-            && let Some(pooled) = state.idle.pop()
-        {
-            if now - pooled.used_at < DIRECT_IDLE_MAX && pooled.connection.is_open() {
-                return Some(Pooled { used_at: now, ..pooled });
+        while let Some(pooled) = state.take_idle(now) {
+            if pooled.connection.is_open() {
+                return Some(pooled);
             }
         }
+        let since_shared = state.since_shared(now);
         state.shared_at = Some(now);
         if since_shared < FREQUENT
             && now >= state.next_dial
@@ -146,13 +173,8 @@ async fn add_connection(
             return None;
         };
         // A server without a free thread closes the connection, which a write must not find out.
-        connection
-            .send(&calls::encode_request("ListServers", &ListServersRequest {}))
-            .await
-            .ok()?;
-        let Received::Part(_) = connection.receive().await.ok()? else { return None };
-        while let Received::Part(_) = connection.receive().await.ok()? {}
-        Some(connection)
+        let request = calls::encode_request("ListServers", &ListServersRequest {});
+        connection.call(&request).await.ok()?.map(|_| connection)
     };
     let Ok(Some(connection)) = timeout(DIAL_INTERVAL, opening).await else {
         return tracing::debug!("got no direct connection; blocking calls use the shared one");

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::task::{Context, Poll, ready};
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use http::{Request, Response};
 use http_body_util::BodyExt;
 use tokio::sync::mpsc::error::SendError;
@@ -60,6 +60,17 @@ pub(super) enum Received {
     Part(Bytes),
     /// The trailers.
     End(Bytes),
+}
+
+/// Add a piece to a body. The first piece is not copied.
+pub(super) fn append(body: &mut Bytes, part: Bytes) {
+    if body.is_empty() {
+        *body = part;
+    } else {
+        let mut joined = BytesMut::from(std::mem::take(body));
+        joined.extend_from_slice(&part);
+        *body = joined.freeze();
+    }
 }
 
 /// A call that is queued until the server's limit on concurrent calls allows it.

@@ -1,17 +1,15 @@
 //! Reads the messages of a response from its frames, without the layers of HTTP and gRPC.
 
+use bytes::Bytes;
 use tonic::{Code, Status};
-use zlayer_net::frames::decode_trailers;
+use zlayer_net::frames::{OK_TRAILERS, decode_trailers};
 use zlayer_wire::{Message, calls};
 
 use super::direct_pool::DirectCall;
-use super::framed_calls::{FramedBody, Received};
+use super::framed_calls::{FramedBody, Received, append};
 
 /// Largest message that is accepted from a server, in bytes.
 pub(super) const RESPONSE_BYTES_MAX: usize = 4 * 1024 * 1024;
-
-/// The trailers of a call that has succeeded.
-const OK_TRAILERS: &[u8] = b"grpc-status:0\n";
 
 /// The connection that a response arrives on.
 pub(super) enum Source {
@@ -23,7 +21,7 @@ pub(super) enum Source {
 pub(crate) struct FramedResponse {
     /// `None` after the end.
     source: Option<Source>,
-    unread: Vec<u8>,
+    unread: Bytes,
 }
 
 impl FramedResponse {
@@ -32,7 +30,7 @@ impl FramedResponse {
     /// # Errors
     /// The server has refused the call, or has not answered.
     pub(super) fn begin(source: Source, first: Option<Received>) -> Result<Self, Status> {
-        let mut response = Self { source: Some(source), unread: Vec::new() };
+        let mut response = Self { source: Some(source), unread: Bytes::new() };
         response.add(first)?;
         Ok(response)
     }
@@ -43,12 +41,8 @@ impl FramedResponse {
     /// The call's status, unless that is `OK`.
     pub(super) async fn message<T: Message + Default>(&mut self) -> Result<Option<T>, Status> {
         loop {
-            if let Some((message, rest)) = calls::split_message(&self.unread) {
-                let message =
-                    T::decode(message).map_err(|error| Status::internal(error.to_string()));
-                let used = self.unread.len() - rest.len();
-                self.unread.drain(..used);
-                return message.map(Some);
+            if let Some(message) = calls::take_message(&mut self.unread) {
+                return message.map(Some).map_err(|error| Status::internal(error.to_string()));
             }
             if self.source.is_none() {
                 return Ok(None);
@@ -82,7 +76,7 @@ impl FramedResponse {
 
     fn add(&mut self, received: Option<Received>) -> Result<(), Status> {
         match received.ok_or_else(|| Status::unavailable("connection closed"))? {
-            Received::Part(part) => self.unread.extend_from_slice(&part),
+            Received::Part(part) => append(&mut self.unread, part),
             Received::End(trailers) => {
                 self.source = None;
                 if trailers != OK_TRAILERS {

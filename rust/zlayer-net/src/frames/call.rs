@@ -5,6 +5,9 @@ use tonic::Status;
 
 use super::reader::Frame;
 
+/// The trailers of a call that has succeeded.
+pub const OK_TRAILERS: &[u8] = b"grpc-status:0\n";
+
 impl<'a> Frame<'a> {
     /// Return the number that the payload begins with, and the rest.
     ///

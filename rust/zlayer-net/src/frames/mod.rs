@@ -10,7 +10,7 @@ mod reader;
 mod status;
 mod writer;
 
-pub use call::{decode_trailers, encode_trailers};
+pub use call::{OK_TRAILERS, decode_trailers, encode_trailers};
 pub use kind::{CREDIT_BYTES, FrameKind, PART_BYTES, WATCHES_MAX, WINDOW_BYTES};
 pub use reader::{Frame, FrameReader};
 pub use status::{decode_status, encode_status};
