@@ -2,7 +2,7 @@
 
 The targets: at most twice the memory of Redis; any call within 1.3 times its median with 1,000
 keys; time and memory within 12 times those of a tenth of the keys; and no call delayed by 100 ms
-while all keys expire.
+while all keys expire. The server is that of a shared folder, and then one in mode `worker-tier`.
 """
 
 import argparse
@@ -23,6 +23,7 @@ import psutil
 import redis
 
 from benches.peers.provenance import require_optimised_core
+from benches.shared_folder import SERVER, running
 from zlayer_native import blocking
 from zlayer_native.pytest_plugin import TemporaryCluster
 
@@ -111,9 +112,9 @@ def redis_bytes(count: int) -> int:
                 server.terminate()
 
 
-def measure(cluster: TemporaryCluster, values: blocking.KV, count: int) -> dict[str, float]:
+def measure(server_pid: int, values: blocking.KV, count: int) -> dict[str, float]:
     """Return the figures of a store that grows to `count` keys."""
-    server = psutil.Process(cluster._daemons.named("server").pid)
+    server = psutil.Process(server_pid)
 
     def fill(numbers: range) -> tuple[float, int]:
         took = seconds_of(lambda: [values.put_many(part) for part in parts(numbers)])
@@ -143,10 +144,17 @@ def main() -> None:
     arguments = parser.parse_args()
     if not arguments.unoptimised:
         require_optimised_core()
+    with (
+        tempfile.TemporaryDirectory() as folder,
+        running(SERVER, Path(folder)) as server,
+        blocking.Cluster.open(data_dir=Path(folder, "data")) as guest,
+    ):
+        of_folder = measure(server.pid, guest.values, arguments.keys)
     with TemporaryCluster() as cluster, cluster.client() as client:
-        figures = measure(cluster, client.values, arguments.keys)
-    for name, figure in figures.items():
-        print(f"{name:50} {figure:8.2f}")
+        of_cluster = measure(cluster._daemons.named("server").pid, client.values, arguments.keys)
+    print(f"{'':50} {'folder':>12} {'worker-tier':>12}")
+    for name, figure in of_folder.items():
+        print(f"{name:50} {figure:12.2f} {of_cluster[name]:12.2f}")
 
 
 if __name__ == "__main__":
