@@ -18,6 +18,7 @@ from tests.harness import eventually
 from tests.patience import PATIENCE
 from zlayer_native import blocking
 from zlayer_native._bridge.blocking_calls import BlockingCalls
+from zlayer_native.node.temporary.waiting import polls
 from zlayer_native.pytest_plugin import TemporaryCluster
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timeout(300)]
@@ -164,20 +165,22 @@ def test_values_of_any_size_arrive_whole(caller, size):
     assert {item.key: item.value for item in caller.values.items(f"sized/{size}/")} == values
 
 
-def read_directly(read: Callable[[], object]) -> object:
-    """Returns the result of a first attempt. A busy machine can make any attempt too slow."""
-    results = []
-    eventually(
-        lambda: results.append(read()) or results[-1] is not NotImplemented,
-        within=PATIENCE,
-        what="a first attempt succeeds",
+def read_directly(values: blocking.KV, method: str, argument: object) -> object:
+    """Returns the result of a first attempt that waits long enough for a busy machine."""
+    first_attempt = getattr(
+        values._calls._core._client.direct_reads(int(PATIENCE * 1e6), 0), method
     )
-    return results[-1]
+    for _ in polls(PATIENCE):
+        if (result := first_attempt(argument, False)) is not NotImplemented:
+            return result
+        for _ in range(CALLS):  # Only frequent ordinary calls open a direct connection.
+            values.get("absent")
+    pytest.fail("no first attempt succeeds")
 
 
 @pytest.mark.parametrize("size", [0, 100, 400_000])
 def test_a_first_attempt_reads_what_the_ordinary_call_reads(caller, size):
-    values, first_attempt = caller.values, caller.values._direct_reads
+    values = caller.values
     keys = [f"größe/{size}/{number}" for number in range(4)]
     for key, ttl in zip(keys, [None, 3600, None, 7200], strict=True):
         values.put(key, "older")
@@ -187,10 +190,9 @@ def test_a_first_attempt_reads_what_the_ordinary_call_reads(caller, size):
     expected = values.get_many(asked, timeout=PATIENCE)  # A timeout makes it an ordinary call.
     assert list(expected) == keys
     assert [entry.expires_at is None for entry in expected.values()] == [True, False] * 2
-    found = read_directly(lambda: first_attempt.get_many(asked, False))
-    assert list(found.items()) == list(expected.items())
+    assert list(read_directly(values, "get_many", asked).items()) == list(expected.items())
     for key in asked:
-        assert read_directly(lambda key=key: first_attempt.get(key, False)) == expected.get(key)
+        assert read_directly(values, "get", key) == expected.get(key)
 
 
 def test_keys_come_from_any_iterable(caller):
