@@ -58,6 +58,8 @@ pub struct SingleVoter {
 struct LoadedState {
     state: State,
     term: u64,
+    /// Size of the newest snapshot.
+    saved_bytes: u64,
     /// Bytes of the records that the newest snapshot does not cover.
     unsaved_bytes: u64,
 }
@@ -88,8 +90,9 @@ impl SingleVoter {
             })?;
         let term = loaded.term + 1;
         let index = elect(&wal, term)?;
-        let LoadedState { state, unsaved_bytes, .. } = loaded;
-        let (applier, copies) = Applier::new(state, index, unsaved_bytes, snapshot_bytes);
+        let LoadedState { state, saved_bytes, unsaved_bytes, .. } = loaded;
+        let (applier, copies) =
+            Applier::new(state, index, saved_bytes, unsaved_bytes, snapshot_bytes);
         let wal = Arc::new(wal);
         let applier = Arc::new(applier);
         let counts = Arc::new(SnapshotCounts::default());
@@ -130,7 +133,8 @@ fn load_snapshot(
     levels: LevelRange,
 ) -> Result<LoadedState, OpenError> {
     let Some(snapshot) = snapshots.newest()? else {
-        return Ok(LoadedState { state: State::new(cluster_id), term: 0, unsaved_bytes: 0 });
+        let state = State::new(cluster_id);
+        return Ok(LoadedState { state, term: 0, saved_bytes: 0, unsaved_bytes: 0 });
     };
     for damaged in &snapshot.damaged {
         tracing::warn!(
@@ -145,7 +149,7 @@ fn load_snapshot(
         return Err(unreadable("it has the state of a different log index or cluster".into()));
     }
     spoken_levels::check_state(levels, &state).map_err(unreadable)?;
-    Ok(LoadedState { state, term, unsaved_bytes: 0 })
+    Ok(LoadedState { state, term, saved_bytes: snapshot.body.len() as u64, unsaved_bytes: 0 })
 }
 
 impl LoadedState {
@@ -294,13 +298,13 @@ impl ControlLog for SingleVoter {
 
     fn shutdown(&self) {
         self.leadership.send_replace(Leadership { term: self.id.term, leader: None, own: None });
-        self.wal.stop();
         self.applier.close();
         let mut saver = self.saver.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(saver) = saver.take() {
             // A panic in that thread only stopped the snapshots, so it is ignored.
             let _ = saver.join();
         }
+        self.wal.stop(); // Last, because a snapshot needs the directory's lock, and purges the log.
     }
 }
 

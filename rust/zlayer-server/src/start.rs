@@ -61,12 +61,12 @@ use super::relay::software_relay::SoftwareRelay;
 use super::relay::static_rpc::StaticRpc;
 use super::shared::Shared;
 
-/// Log size in bytes at which a snapshot is taken. Replaying that much takes about a second.
-const SNAPSHOT_BYTES: u64 = 16 * 1024 * 1024;
+/// Bytes of log after which a single voter saves a snapshot. Every start replays up to that much.
+const SNAPSHOT_BYTES: u64 = 2 << 20;
 
-/// The snapshot threshold of a replicated log. It is lower because that log keeps two snapshots'
-/// worth of entries in memory, where small entries take 1.5 times their size.
-const REPLICATED_SNAPSHOT_BYTES: u64 = SNAPSHOT_BYTES / 2;
+/// The same for a replicated log, in which a follower that is two snapshots behind needs a whole
+/// snapshot. It keeps those entries in memory, where small ones take 1.5 times their size.
+const REPLICATED_SNAPSHOT_BYTES: u64 = 8 << 20;
 
 /// A server that has been started.
 pub(super) struct Started {

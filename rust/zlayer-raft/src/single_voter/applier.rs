@@ -2,7 +2,6 @@
 //!
 //! Runs on the thread that has synced the entry, one entry after another. A panic here ends the log with an error that names it.
 
-use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
@@ -20,9 +19,9 @@ use crate::state_view::StateView;
 /// Overhead of an entry in the log, in bytes: its length field, and a share of its batch's header.
 const ENTRY_OVERHEAD: u64 = 32;
 
-/// For each this many bytes of the last snapshot, the log may grow by its threshold again before
-/// the next. Otherwise the time to fill a large store would grow with the square of its size.
-const THRESHOLD_STEP_BYTES: u64 = 32 << 20;
+/// The log may grow by `1 / SNAPSHOT_SHARES` of the last snapshot before the next. Replaying that
+/// much takes about as long as loading the snapshot, and guests wait for both when they take over.
+const SNAPSHOT_SHARES: u64 = 4;
 
 /// The applied state of a log, with the bookkeeping for snapshots.
 pub(crate) struct Applier {
@@ -32,7 +31,7 @@ pub(crate) struct Applier {
     /// Why applying failed; set when it panicked, since the state can't be trusted then.
     pub(crate) failed: OnceLock<String>,
     snapshot_bytes: u64,
-    /// Size of the last snapshot that this process has saved.
+    /// Size of the last snapshot.
     pub(crate) saved_bytes: AtomicU64,
     /// Bytes applied since the last snapshot was begun.
     unsaved_bytes: AtomicU64,
@@ -48,6 +47,7 @@ impl Applier {
     pub(crate) fn new(
         state: State,
         last_index: u64,
+        saved_bytes: u64,
         unsaved_bytes: u64,
         snapshot_bytes: u64,
     ) -> (Self, Receiver<State>) {
@@ -59,7 +59,7 @@ impl Applier {
             last_index: AtomicU64::new(last_index),
             failed: OnceLock::new(),
             snapshot_bytes,
-            saved_bytes: AtomicU64::new(0),
+            saved_bytes: AtomicU64::new(saved_bytes),
             unsaved_bytes: AtomicU64::new(unsaved_bytes),
             is_saving: AtomicBool::new(false),
             copies: Mutex::new(Some(copies)),
@@ -106,8 +106,7 @@ impl Applier {
 
     /// Returns the bytes of log after which the next snapshot is due.
     fn threshold(&self) -> u64 {
-        let steps = self.saved_bytes.load(Ordering::Relaxed) / THRESHOLD_STEP_BYTES;
-        self.snapshot_bytes.saturating_mul(steps.max(1))
+        self.snapshot_bytes.max(self.saved_bytes.load(Ordering::Relaxed) / SNAPSHOT_SHARES)
     }
 
     /// Passes a copy of the state to the snapshot thread, unless the previous copy is still being
@@ -132,15 +131,13 @@ impl Applier {
     /// Pauses between two chunks of a snapshot, given the time that the last chunk took. This leaves the disk to the
     /// log.
     ///
-    /// # Errors
-    /// If the applier was closed, so that the snapshot is no longer needed.
-    pub(crate) fn pace(&self, took: Duration) -> io::Result<()> {
-        if self.copies().is_none() {
-            return Err(io::Error::other("the log is being closed"));
+    /// A closed applier finishes its snapshot without pauses. Otherwise a folder that only short programs open would
+    /// never get one, and its log would grow without a limit.
+    pub(crate) fn pace(&self, took: Duration) {
+        if self.copies().is_some() {
+            let unsaved = self.unsaved_bytes.load(Ordering::Relaxed);
+            std::thread::sleep(pause(took, unsaved, self.threshold()));
         }
-        let unsaved = self.unsaved_bytes.load(Ordering::Relaxed);
-        std::thread::sleep(pause(took, unsaved, self.threshold()));
-        Ok(())
     }
 
     /// Ends a snapshot, whether it was saved or not.
@@ -148,7 +145,7 @@ impl Applier {
         self.is_saving.store(false, Ordering::Release);
     }
 
-    /// Closes the channel of copies, so that the snapshot thread ends.
+    /// Closes the channel of copies, so that the snapshot thread ends after the snapshot that it has begun.
     pub(crate) fn close(&self) {
         *self.copies() = None;
     }

@@ -43,7 +43,10 @@ impl SnapshotThread {
     /// as they are; the next snapshot is tried after the next `snapshot_bytes` of log.
     fn save(&self, state: &State) {
         let index = state.entry_index();
-        let pace = |took| self.applier.pace(took);
+        let pace = |took| {
+            self.applier.pace(took);
+            Ok(())
+        };
         let saved = self.snapshots.save_with(index, &pace, |writer| {
             write_snapshot(writer, self.term, state).map_err(io::Error::other)
         });

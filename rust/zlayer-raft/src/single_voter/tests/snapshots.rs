@@ -1,7 +1,9 @@
 //! Tests of snapshots: they bound the log, replace it, and survive damage and faults.
 
-use zlayer_core::command::Outcome;
-use zlayer_core::record::{FIRST_WORKER_ID, Liveness, Reason};
+use zlayer_core::command::{Command, Outcome, Transition};
+use zlayer_core::feature_level;
+use zlayer_core::record::{FIRST_WORKER_ID, Liveness, Reason, Value};
+use zlayer_core::state::State;
 use zlayer_wal::Fs;
 use zlayer_wal::sim::{Fault, SimFs, Survive};
 
@@ -43,10 +45,37 @@ async fn snapshots_bound_the_log_and_hold_the_state() {
     let log = rig.open().unwrap();
     assert_eq!((hash(&log), uses(&log, 0), log.health().term), (before, 400, 2));
     // Ids, revisions and events continue from where they were.
-    let revision = log.state().with_state(zlayer_core::state::State::revision);
+    let revision = log.state().with_state(State::revision);
     assert_eq!(enrol(&log, 0, 1_000).await, FIRST_WORKER_ID + 400);
     let page = log.state().with_state(|state| state.events_after(revision, 10));
     assert_eq!((page.events.len(), page.events[0].revision), (1, revision + 1));
+}
+
+/// Opens the log, writes values of 256 KiB, and closes it. Returns the number of saved snapshots.
+async fn run_briefly(rig: &Rig, keys: std::ops::Range<u32>) -> u64 {
+    let log = rig.open().unwrap();
+    if log.state().with_state(State::feature_level) < feature_level::MAX {
+        propose(&log, Command::RaiseFeatureLevel { to: feature_level::MAX }).await;
+    }
+    for key in keys {
+        let value = Value(vec![0; 256 << 10]);
+        let put = Command::Put { key: key.to_string(), value, if_revision: None };
+        assert!(matches!(propose(&log, put).await, Outcome::Written { .. }));
+    }
+    log.shutdown();
+    log.health().snapshots
+}
+
+#[tokio::test]
+async fn short_runs_save_a_snapshot_when_the_log_has_grown_by_a_quarter_of_the_last() {
+    let without_snapshots = Rig::new();
+    run_briefly(&without_snapshots, 0..17).await;
+    let rig = Rig { snapshot_bytes: 4 << 10, ..without_snapshots };
+    let mut saved = Vec::new();
+    for _ in 0..7 {
+        saved.push(run_briefly(&rig, 0..1).await);
+    }
+    assert_eq!(saved, [1, 0, 0, 0, 0, 1, 0]);
 }
 
 #[tokio::test]
@@ -100,7 +129,6 @@ async fn a_failed_snapshot_is_retried_and_does_not_stop_the_log() {
 
 #[tokio::test]
 async fn transitions_survive_both_snapshots_and_replay() {
-    use zlayer_core::command::{Command, Transition};
     let rig = rig();
     let log = rig.open().unwrap();
     enrol_many(&log, 0..20).await;
