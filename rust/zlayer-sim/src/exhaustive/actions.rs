@@ -21,7 +21,8 @@ use super::process::{Phase, Process};
 use super::promises::{Gap, Observations, Requests, needs_outage};
 use super::release::{LARGE_GIB, MACHINE_GIB, OVERSIZED_GIB, Program, Release, SMALL_GIB};
 use super::shape::{
-    CLIENT, DEPENDANT, LABEL, PRIVATE_RANGE, PROJECT, SECRET, SERVICE, Setting, Shape, join_network,
+    CLIENT, DEPENDANT, LABEL, MIGRATION, PRIVATE_RANGE, PROJECT, SECRET, SERVICE, Setting, Shape,
+    join_network,
 };
 use super::step::{NodeStep, Rival, Step};
 use super::world::World;
@@ -447,8 +448,16 @@ impl World {
 
     /// Start the service that needs the service under test. It needs no memory.
     fn start_dependant(&mut self) -> Checked {
+        let mut need = SERVICE;
+        if self.shape.has(Setting::ThroughJob) {
+            let mut spec = Spec::new(Run::Exec(vec![MIGRATION.to_owned()]));
+            spec.needs = vec![local_name(SERVICE).to_owned()];
+            spec.job = Some(JobSpec::default().into());
+            self.request(MIGRATION, &ServiceVerb::Apply { replicas: None, spec: spec.into() })?;
+            need = MIGRATION;
+        }
         let mut spec = Spec::new(Run::Exec(vec![DEPENDANT.to_owned()]));
-        spec.needs = vec![local_name(SERVICE).to_owned()];
+        spec.needs = vec![local_name(need).to_owned()];
         spec.env_from_secret.insert("KEY".to_owned(), SECRET.to_owned());
         spec.update.healthy_for_ms = 0;
         let replicas = Some(1 + u32::from(self.shape.has(Setting::PausedDependant)));

@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 
+use zlayer_core::job::{TaskEnd, TaskOutcome, TaskRange};
 use zlayer_core::project::local_name;
 use zlayer_core::record::{Liveness, NodeId};
 use zlayer_core::service::DiskVolume;
@@ -16,7 +17,7 @@ use zlayer_scheduler::scheduling::{NodeReport, ReplicaState, ReplicaStatus};
 use super::network::Hub;
 use super::process::{Order, Phase, Process, WORK_MS};
 use super::release::{LARGE_GIB, Release};
-use super::shape::{CLIENT, DEPENDANT, SERVICE, VOLUME};
+use super::shape::{CLIENT, DEPENDANT, MIGRATION, SERVICE, VOLUME};
 use super::step::Rival;
 use crate::Ms;
 
@@ -110,6 +111,8 @@ pub(crate) struct Machine {
     pub(super) rivals: BTreeMap<u64, Rival>,
     /// The dependant's replicas, by fence. They too start and stop instantly.
     pub(super) dependants: BTreeMap<u64, Dependant>,
+    /// The migration's tasks without a recorded outcome, by fence. They succeed instantly.
+    migrations: BTreeMap<u64, Vec<TaskRange>>,
     /// Every replica of the dependant that starts here is unhealthy.
     pub(super) breaks_dependants: bool,
     /// The machine has the label that a selective service asks for.
@@ -137,6 +140,7 @@ impl Machine {
             processes: Vec::new(),
             rivals: BTreeMap::new(),
             dependants: BTreeMap::new(),
+            migrations: BTreeMap::new(),
             breaks_dependants: false,
             has_label: true,
             is_broken: false,
@@ -326,6 +330,7 @@ impl Machine {
             }
         }
         self.rivals.clear();
+        self.migrations.clear();
         let mut dependants = std::mem::take(&mut self.dependants);
         self.hub.client = None;
         for assignment in assignments.items().filter(|assignment| !assignment.stopping) {
@@ -339,6 +344,9 @@ impl Machine {
                     is_unhealthy: self.breaks_dependants,
                 });
                 self.dependants.insert(assignment.fence, dependant);
+            } else if service.name == MIGRATION {
+                let tasks = assignment.lane.iter().flat_map(|lane| &lane.tasks);
+                self.migrations.insert(assignment.fence, tasks.copied().collect());
             } else if service.name != SERVICE {
                 let rival = if assignment.lane.is_some() { Rival::Job } else { Rival::Service };
                 self.rivals.insert(assignment.fence, rival);
@@ -419,16 +427,23 @@ impl Machine {
             DiskVolume { service, slot, name, id, superseded_at: None, is_staged: false }
         });
         let others = self.rivals.keys().chain(self.dependants.keys()).chain(&self.hub.client);
-        let others = others.filter(|_| self.worker != Worker::Exiting);
+        let others =
+            others.chain(self.migrations.keys()).filter(|_| self.worker != Worker::Exiting);
         let others = others.map(|fence| match self.dependants.get(fence) {
             Some(Dependant { is_unhealthy: true, .. }) => {
                 ReplicaStatus { state: ReplicaState::Unhealthy, ..ReplicaStatus::healthy(*fence) }
             }
             _ => ReplicaStatus::healthy(*fence),
         });
+        let outcomes = self.migrations.iter().flat_map(|(&fence, tasks)| {
+            tasks.iter().map(move |&TaskRange { seq, first, count, .. }| {
+                TaskOutcome::new(fence, seq, first, count, TaskEnd::Succeeded)
+            })
+        });
         NodeReport {
             revision: state.assignments(self.node).map_or(0, |assignments| assignments.revision()),
             replicas: self.processes.iter().map(Process::status).chain(others).collect(),
+            outcomes: outcomes.collect(),
             volumes: volumes.collect(),
             network: self.hub.report(),
             draining: self.is_shutting_down(),

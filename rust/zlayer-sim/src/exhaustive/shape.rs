@@ -18,6 +18,8 @@ pub(super) const SERVICE: &str = "shop..web";
 pub(super) const CLIENT: &str = "shop..front";
 /// Name of the service that has it in its `needs`.
 pub(super) const DEPENDANT: &str = "shop..mailer";
+/// Name of the job that needs the service, and that the dependant may need in its place.
+pub(super) const MIGRATION: &str = "shop..migrate";
 /// The label that a selective service asks for.
 pub(super) const LABEL: &str = "role";
 /// Start of the range of private addresses.
@@ -67,13 +69,15 @@ pub(super) enum Setting {
     Needed,
     /// That other service has two replicas, and its update is paused after the first.
     PausedDependant,
+    /// That other service needs the service only through a job, and so gets no address.
+    ThroughJob,
     /// The operator may pause an update.
     Pausable,
 }
 
 /// The kinds of service. Singletons and services with a volume stop first, whatever `update.order`
 /// says.
-const SERVICES: [(&str, &[Setting]); 35] = [
+const SERVICES: [(&str, &[Setting]); 36] = [
     ("start-first", &[]),
     ("stop-first", &[Setting::StopFirst]),
     ("singleton", &[Setting::Singleton]),
@@ -107,6 +111,7 @@ const SERVICES: [(&str, &[Setting]); 35] = [
     ("held-quota", &[Setting::Held, Setting::Quota]),
     ("needed", &[Setting::Needed]),
     ("needed-by-paused", &[Setting::Needed, Setting::PausedDependant]),
+    ("needed-through-job", &[Setting::Needed, Setting::ThroughJob]),
     ("pausable", &[Setting::Pausable]),
     ("pausable-stop-first", &[Setting::Pausable, Setting::StopFirst]),
 ];
@@ -241,6 +246,7 @@ impl Shape {
                 | Setting::Quota
                 | Setting::Fragile
                 | Setting::PausedDependant
+                | Setting::ThroughJob
                 | Setting::Pausable => {}
             }
         }

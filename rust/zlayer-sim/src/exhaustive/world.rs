@@ -210,12 +210,16 @@ impl World {
         }
         self.declared = declared;
         let mut stopped = Vec::new();
+        let newest_dependant = self.newest_dependant();
         for (index, machine) in self.machines.iter_mut().enumerate() {
             let mut rivals_before = machine.rivals.clone();
             rivals_before.retain(|fence, rival| !self.leader.is_idle_lane(rival.name(), *fence));
             let positions = machine.read_assignments(&self.leader.state);
             stopped.extend(positions.into_iter().map(|position| (index, position)));
             promises::check_capacity(machine, &rivals_before, &self.requests)?;
+        }
+        if self.newest_dependant() > newest_dependant {
+            promises::check_dependant_is_repaired_last(self.scene())?;
         }
         for (slot, cut_off) in std::mem::take(&mut self.observations.cut_off_at_stop) {
             if !promises::check_successor_is_reached(self.scene(), slot, &cut_off)? {
@@ -245,6 +249,11 @@ impl World {
             self.machines[index].processes[position].may_stop = true;
         }
         Ok(())
+    }
+
+    /// Return the highest fence of the dependant's replicas.
+    fn newest_dependant(&self) -> Option<u64> {
+        self.machines.iter().flat_map(|machine| machine.dependants.keys()).copied().max()
     }
 
     /// Record what runs now.

@@ -29,6 +29,6 @@ pub(super) use rest::{check_rest, needs_outage};
 pub(super) use rivals::check_capacity;
 pub(super) use scene::{Requests, Scene};
 pub(super) use stops::{
-    check_dependants_have_followed, check_exclusive, check_returning_node_keeps_replicas,
-    check_stop, is_replaced,
+    check_dependant_is_repaired_last, check_dependants_have_followed, check_exclusive,
+    check_returning_node_keeps_replicas, check_stop, is_replaced,
 };

@@ -67,6 +67,7 @@ fn check_nothing_is_stale(scene: Scene<'_>) -> Checked {
     let is_stale = scene.replicas_on_machines().any(|(_, process)| process.is_stale);
     require(!is_stale, "a replica keeps an old secret")?;
     let needed = scene.replicas_on_machines().find(|(_, other)| other.slot == 0 && other.serves());
+    let needed = needed.filter(|_| !scene.shape.has(Setting::ThroughJob));
     for dependant in scene.machines.iter().flat_map(|machine| machine.dependants.values()) {
         require(!dependant.is_stale, "a dependant keeps an old secret")?;
         let has_address = needed.is_none_or(|(host, process)| dependant.reaches(host, process));

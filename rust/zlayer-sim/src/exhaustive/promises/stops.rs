@@ -174,6 +174,17 @@ pub(crate) fn check_dependants_have_followed(
     )
 }
 
+/// Check the start of a dependant's replica: the service gets a new secret first. A dependant does
+/// not wait for a service that is disturbed, or whose old replica waits for it in turn.
+pub(crate) fn check_dependant_is_repaired_last(scene: Scene<'_>) -> Checked {
+    let has_old_secret = scene.is_calm() && scene.serving().all(|process| process.is_stale);
+    let is_handing_over = scene.serving().filter(|process| process.slot == 0).count() > 1;
+    require(
+        !has_old_secret || is_handing_over || scene.may_fail(),
+        "a dependant gets a secret before what it needs",
+    )
+}
+
 /// Check the stops that a worker is about to carry out.
 pub(crate) fn check_returning_node_keeps_replicas(machine: &Machine) -> Checked {
     let is_kept = |process: &Process| {
