@@ -116,7 +116,10 @@ class Client(Requests):
             error.add_note(f"the last try: {reason}")
 
     def direct_reads(self, loop_thread: int) -> DirectReads:
-        """Return the first attempts of blocking reads. They add at most 2 % to a timeout."""
+        """Return a shortcut for blocking reads, which waits at most 2 % of the timeout.
+
+        If the shortcut gets no prompt answer, the caller repeats the read as an ordinary call.
+        """
         limit_us = 1000 * WAIT_MS
         if self._timeout_ms is not None:
             limit_us = min(limit_us, 20 * self._timeout_ms)

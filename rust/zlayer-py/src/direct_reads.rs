@@ -1,4 +1,5 @@
-//! The first attempt of a blocking `get` or `get_many`, which `library/blocking/values.py` makes.
+//! The shortcut that a blocking `get` or `get_many` tries before the ordinary call, in
+//! `library/blocking/values.py`.
 
 use pyo3::prelude::*;
 use pyo3::types::{PyBool, PyDict, PyList, PyString, PyTuple};

@@ -1,6 +1,7 @@
 """Blocking calls that write and read a socket in their own thread, and locks without a loop."""
 
 import contextlib
+import multiprocessing
 import os
 import signal
 import subprocess
@@ -238,6 +239,24 @@ def test_a_read_is_refused_on_the_loops_thread_and_after_closing(cluster):
             client._loop.run(read())
     with pytest.raises(zl.Closed):
         values.get("absent")
+
+
+@pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
+def test_a_forked_child_and_its_parent_read_their_own_answers(caller):
+    values = caller.values
+    values.put_many({"forked/parent": "parent", "forked/child": "child"})
+
+    def read_often(role: str) -> None:
+        assert {values.get(f"forked/{role}").value for _ in range(5 * CALLS)} == {role.encode()}
+
+    child = multiprocessing.get_context("fork").Process(target=read_often, args=["child"])
+    child.start()
+    try:
+        read_often("parent")
+        child.join(PATIENCE)
+        assert child.exitcode == 0
+    finally:
+        child.kill()
 
 
 def test_many_threads_share_a_few_sockets_and_count_exactly(caller):

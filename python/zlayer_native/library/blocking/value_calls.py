@@ -18,7 +18,10 @@ class Run(Protocol):
 
 
 class DirectReads(Protocol):
-    """The first attempt of a read. It returns `NotImplemented` if the ordinary call is needed."""
+    """Reads with one write and one read of a socket, and without retries or errors.
+
+    A method returns `NotImplemented` unless it succeeds at once. The ordinary call then follows.
+    """
 
     def get(self, key: object, stale: object) -> KeyValue | None: ...  # noqa: D102
     def get_many(self, keys: object, stale: object) -> dict[str, KeyValue]: ...  # noqa: D102
@@ -76,7 +79,7 @@ def value_calls(values: KV, loop: EventLoopThread) -> tuple[KV, Run]:
 
 
 def direct_reads(calls: KV, loop: EventLoopThread) -> DirectReads | None:
-    """Return the first attempts of the reads on a store from `value_calls`, if it has a socket."""
+    """Return the shortcut for reads of a store from `value_calls`, if the store has a socket."""
     if isinstance(calls, _PlainKV) and (begin := getattr(calls._core, "direct_reads", None)):
         reads: DirectReads = begin(loop.thread_id)
         return reads

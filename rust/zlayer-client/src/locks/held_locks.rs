@@ -70,8 +70,8 @@ impl HeldLocks {
     }
 
     /// Remove a lock, if it is held.
-    pub(super) fn remove(&self, lock: &HeldLock, why: Removal) {
-        self.locks().remove(lock, why);
+    pub(super) fn remove(&self, lock: &HeldLock, reason: Removal) {
+        self.locks().remove(lock, reason);
     }
 
     /// Remember a lock that was lost, or whose release failed. The servers may keep it for another
@@ -91,10 +91,10 @@ impl HeldLocks {
 }
 
 impl Locks {
-    fn remove(&mut self, lock: &HeldLock, why: Removal) {
+    fn remove(&mut self, lock: &HeldLock, reason: Removal) {
         if let Some(held) = self.held.remove(lock) {
             // The task may have ended.
-            let _ = held.removal.send(why);
+            let _ = held.removal.send(reason);
         }
     }
 }
