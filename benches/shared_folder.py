@@ -24,8 +24,12 @@ from benches.peers.provenance import ROOT, require_optimised_core, write_result
 from tests.examples.cells import python_blocks
 from zlayer_native import blocking
 
-#: Not `ru_maxrss`, which includes the memory of the parent before `exec`.
-PRINT_PEAK_KIB = "\nprint(open('/proc/self/status').read().split('VmHWM:')[1].split()[0])"
+#: Prints the peak memory, and the part of the memory that is not a mapped file, in KiB. `ru_maxrss`
+#: would include the memory of the parent before `exec`.
+PRINT_MEMORY = """
+status = open("/proc/self/status").read()
+print(*(status.split(name)[1].split()[0] for name in ("VmHWM:", "RssAnon:")))
+"""
 #: Keeps the folder open until its input ends.
 SERVER = """
 import sys
@@ -65,15 +69,16 @@ def running(program: str, folder: Path) -> Iterator[subprocess.Popen[str]]:
 
 
 def cost(program: str, folder: Path) -> dict[str, float]:
-    """Return the CPU time and peak memory of a whole process."""
+    """Return the CPU time and memory of a whole process."""
 
     def cpu_seconds() -> float:
         usage = resource.getrusage(resource.RUSAGE_CHILDREN)
         return usage.ru_utime + usage.ru_stime
 
     before = cpu_seconds()
-    output = subprocess.check_output([sys.executable, "-c", program + PRINT_PEAK_KIB], cwd=folder)
-    return {"CPU time": cpu_seconds() - before, "memory": int(output.split()[-1])}
+    output = subprocess.check_output([sys.executable, "-c", program + PRINT_MEMORY], cwd=folder)
+    peak, private = map(int, output.split()[-2:])
+    return {"CPU time": cpu_seconds() - before, "memory": peak, "private memory": private}
 
 
 def start_ratios(folder: Path) -> dict[str, float]:
