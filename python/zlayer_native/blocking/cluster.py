@@ -9,7 +9,7 @@ from typing import Self
 from zlayer_native._public import public_blocking
 from zlayer_native.blocking.generated.administration import Administration
 from zlayer_native.errors import CoreStopped, ZLayerError
-from zlayer_native.library.blocking.elections import Locks
+from zlayer_native.library.blocking.coordinator import Coordinator
 from zlayer_native.library.blocking.loop import EventLoopThread
 from zlayer_native.library.blocking.opener import ObjectOpener
 from zlayer_native.model.scalars.arguments import Duration
@@ -84,14 +84,14 @@ class _ClusterThread:
 
 
 @public_blocking
-class Cluster(Locks, Administration, ObjectOpener):
+class Cluster(Coordinator, Administration, ObjectOpener):
     """A running cluster, usable from any thread; see `zlayer_native.Cluster`."""
 
     def __init__(self, opening: AsyncOpening) -> None:
         self._thread = thread = _ClusterThread()
         try:
             self._cluster = cluster = thread.open(opening)
-            Locks.__init__(self, cluster, thread.loop)
+            Coordinator.__init__(self, cluster, thread.loop)
             Administration.__init__(self, cluster, thread.loop)
         except BaseException:
             thread.loop.end()

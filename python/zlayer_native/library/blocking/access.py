@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, NoReturn, Self
 from zlayer_native._public import public_blocking
 from zlayer_native.errors import ZLayerError
 from zlayer_native.library.access import ClusterAccess as AsyncAccess
-from zlayer_native.library.blocking.elections import Locks
+from zlayer_native.library.blocking.coordinator import Coordinator
 from zlayer_native.library.blocking.iterators import ClosableIterator
 from zlayer_native.library.blocking.loop import EventLoopThread
 from zlayer_native.library.blocking.opener import ObjectOpener
@@ -32,7 +32,7 @@ lazy from zlayer_native.library.client import Client as AsyncClient
 
 
 @public_blocking
-class ClusterAccess(Locks, ObjectOpener):
+class ClusterAccess(Coordinator, ObjectOpener):
     """A worker's or client's access to its cluster; see `zlayer_native.ClusterAccess`.
 
     Thread-safe. A call blocks only the calling thread.
