@@ -57,6 +57,7 @@ DAY = (
     ("events", "w1"),
     ("job rm batch --yes --wait", ""),
     ("service rm web --yes --wait", ""),
+    ("volume rm web.0.data --yes", ""),
     ("secret rm password", ""),
 )
 

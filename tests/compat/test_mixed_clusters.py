@@ -198,7 +198,7 @@ def test_updates_of_both_orders_go_on_through_the_servers_upgrade(tmp_path: Path
         assert len(starts()) == 10, "a replica was started twice"
 
 
-def test_an_update_a_drain_and_a_rollback_of_the_release_are_finished(tmp_path: Path):
+def test_the_releases_update_restart_drain_and_rollback_are_finished(tmp_path: Path):
     old = release(last_release())
     stop_first = {"replicas": 2, "update": {"order": "stop_first"}}
     with contextlib.closing(Cluster(tmp_path, config=QUICK_BEATS)) as cluster:
@@ -210,17 +210,21 @@ def test_an_update_a_drain_and_a_rollback_of_the_release_are_finished(tmp_path: 
         cluster.cli("node", "cordon", "a")
         cluster.start_worker("b", cluster.token(), program=old.zlayerd)
         services.declare("updated", **stop_first)
+        services.declare("restarted", replicas=2)
         for release_name in ("first", "second"):
             services.declare("reverted", replicas=2, env={"RELEASE": release_name})
             services.wait_done("reverted")
         services.wait_done("updated")
+        services.wait_done("restarted")
 
         services.set("hold-starts")
         services.declare("updated", env={"RELEASE": "second"}, **stop_first)
+        cluster.cli("service", "restart", "restarted")
         cluster.cli("service", "rollback", "reverted")
         cluster.cli("node", "drain", "a", "--keep-serving", "--detach")
         midway = {
             "updated": [(1, "b", "healthy"), (2, "b", "starting")],
+            "restarted": [(1, "b", "healthy"), (1, "b", "healthy"), (2, "b", "starting")],
             "reverted": [(2, "b", "healthy"), (2, "b", "healthy"), (1, "b", "starting")],
             "drained": [(1, "a", "healthy"), (1, "b", "starting")],
         }
@@ -237,7 +241,8 @@ def test_an_update_a_drain_and_a_rollback_of_the_release_are_finished(tmp_path: 
             )
             services.wait_for(name, *replicas)
         services.clear("hold-starts")
-        for name, version, starts in (("updated", 2, 4), ("reverted", 1, 6), ("drained", 1, 4)):
+        ends = {"updated": (2, 4), "restarted": (2, 4), "reverted": (1, 6), "drained": (1, 4)}
+        for name, (version, starts) in ends.items():
             services.wait_for(name, *[(version, "b", "healthy")] * 2)
             services.wait_done(name)
             assert services.starts(name) == starts

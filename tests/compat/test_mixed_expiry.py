@@ -25,6 +25,9 @@ def test_no_ttl_or_limit_is_ignored_and_the_old_release_opens_level_9(tmp_path: 
             blocking.Client(**options(running, "client")) as client,
             blocking.connect(server.url, token_file=server.admin_token) as connection,
         ):
+            many = {f"many/{number:03}": b"1" for number in range(200)}
+            assert connection.values.put_many(many).keys() == many.keys()
+            assert client.values.delete_prefix("many/") == len(many)
             client.values.put("old", "1")
             for values in (client.values, connection.values):
                 for call in (

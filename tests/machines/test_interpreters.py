@@ -101,7 +101,9 @@ def test_the_daemons_change_their_python_and_a_service_does_not(tmp_path: Path):
             assert daemon_pythons(fleet) == {DEBIANS_PYTHON}
 
             upgrader.run(new, *QUICKLY)
-            upgrader.run("--finish", *QUICKLY)
+            # The three changes count as three starts of each worker, which needs a confirmation.
+            output = upgrader.run("--finish", "--yes", *QUICKLY)
+            assert all(": 3 starts " in line for line in output.splitlines() if "warning" in line)
             apply_web(fleet, "idna")
             assert {python for python, _ in environments(fleet)} == {DEBIANS_PYTHON}
 
