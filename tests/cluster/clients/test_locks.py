@@ -214,6 +214,14 @@ async def test_acquire_says_whether_it_got_the_lock(api, name):
 
 
 @on_both
+async def test_a_release_through_another_object_raises_only_while_the_lock_is_held(api, name):
+    async with api.block(api.access.lock(name)):
+        with pytest.raises(zl.LockNotHeld, match="acquired through another object"):
+            await done(api.access.lock(name).release())
+    await done(api.access.lock(name).release())
+
+
+@on_both
 async def test_a_nested_acquire_raises_at_once_and_the_lock_stays_held(api, name):
     lock = api.access.lock(name)
     async with api.block(lock):

@@ -115,6 +115,7 @@ class Lock(LockBase):
 
         Raises:
             LockLost: the lock had already been lost.
+            LockNotHeld: the caller has acquired the lock through another object.
         """
         hold, is_first = self._let_go()
         self._release(hold)

@@ -98,6 +98,7 @@ class Lock(LockBase):
 
         Raises:
             LockLost: the lock had already been lost.
+            LockNotHeld: the caller has acquired the lock through another object.
         """
         hold, is_first = self._let_go()
         await self._release(hold)
@@ -143,7 +144,7 @@ class Lock(LockBase):
             return
         task = hold.cancelled_task if hold.cancelled_task is asyncio.current_task() else None
         is_delivered = kind is asyncio.CancelledError
-        # Before Python 3.13, `uncancel` does not clear a cancellation that is still pending.
+        # A cancellation that is still pending could interrupt the release.
         was_pending = task is not None and not is_delivered and await _consume_cancellation()
         others = 0 if task is None else task.uncancel()
         await self._release(hold)

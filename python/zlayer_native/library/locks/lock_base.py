@@ -9,7 +9,7 @@ from contextlib import AbstractAsyncContextManager, AbstractContextManager
 from typing import Any, Self, cast
 
 from zlayer_native.errors import LockLost, LockNotHeld, ZLayerError
-from zlayer_native.library.locks.hold import Hold
+from zlayer_native.library.locks.hold import Hold, entered_holds
 from zlayer_native.model.generated.coordination import HeldLock
 from zlayer_native.model.scalars.arguments import Duration, optional_seconds, wrong_type
 from zlayer_native.system.forks import reopen_after_fork, reopens
@@ -118,11 +118,19 @@ class LockBase(ProcessBound):
     def _let_go(self) -> tuple[Hold | None, bool]:
         """Begin `release`; return the acquisition, and whether this is its first release."""
         if (hold := self._current()) is None:
+            if any(map(self._is_own_hold_of_name, entered_holds())):
+                raise LockNotHeld(
+                    f"lock {self.name} was acquired through another object, and is still held:"
+                    " keep the object whose `acquire` you call, and release that one"
+                )
             return None, False
         is_first = not hold.is_released
         hold.let_go()
         hold.leave()
         return hold, is_first
+
+    def _is_own_hold_of_name(self, hold: Hold) -> bool:
+        return hold.name == self.name and not hold.is_released and hold.is_own()
 
 
 def raise_if_lost(hold: Hold | None) -> None:
