@@ -65,6 +65,11 @@ async def test_a_guest_has_all_calls_and_keeps_them_when_it_takes_over(mode, fol
     assert not [*(config.data_dir / "run").glob("guests*")]
 
 
+async def test_a_folder_in_place_of_a_configuration_names_the_keyword(tmp_path):
+    with pytest.raises(zl.ConfigError, match=f"is a folder.* pass data_dir='{tmp_path}'"):
+        await zl.Cluster.open(tmp_path)
+
+
 async def test_a_contradiction_names_its_key(data):
     async with zl.Cluster.open({"data_dir": data, "name": "first"}):
         with pytest.raises(zl.ConfigError, match=r"name: got 'second'.* has 'first'"):

@@ -29,5 +29,10 @@ def test_another_value_is_a_value_error(value):
         optional_seconds(value, "wait")
 
 
+def test_a_negative_duration_is_called_so():
+    with pytest.raises(ValueError, match=r"got -1, which is negative$"):
+        seconds(-1, "ttl")
+
+
 def test_a_wait_can_be_endless():
     assert optional_seconds(None, "wait") is optional_seconds(math.inf, "wait") is None

@@ -93,7 +93,8 @@ def seconds(value: Duration, parameter: str) -> float:
     except ValueError, OverflowError:
         parsed = math.nan
     if not 0 <= parsed < math.inf:
-        raise ValueError(f"{parameter}: expected {_DURATION}; got {quoted(value)}")
+        negative = ", which is negative" if parsed < 0 else ""
+        raise ValueError(f"{parameter}: expected {_DURATION}; got {quoted(value)}{negative}")
     return min(parsed, _SECONDS_MAX)
 
 

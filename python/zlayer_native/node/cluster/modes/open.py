@@ -172,6 +172,11 @@ def _default_config(document: Mapping[str, Any]) -> DefaultConfig | None:
 def _load(configured: Configured, serve_api: bool) -> tuple[Config, list[Advice]]:
     """Return the whole configuration of a server, and the warnings about its settings."""
     if isinstance(configured, str | PathLike):
+        if Path(configured).is_dir():
+            raise ConfigError(
+                f"{configured} is a folder, and not a configuration file: to keep the data there,"
+                f" pass data_dir={str(configured)!r}"
+            )
         resolved = resolve(Path(configured))
         config = resolved.config
         advice = resolved.advice() + advise_embedded(config, serve_api, resolved.origin_of)
