@@ -16,6 +16,7 @@ from zlayer_native.node.cluster.guest import GuestCluster
 from zlayer_native.node.folder.keywords import config_of_keywords
 from zlayer_native.node.folder.serving_record import ServingRecord, plain_config
 from zlayer_native.node.folder.shared_folder import SharedFolder
+from zlayer_native.system.files import presence
 from zlayer_native.system.files import private_files as files
 from zlayer_native.system.forks import reopen_after_fork
 from zlayer_native.system.log import get_logger
@@ -169,14 +170,19 @@ def _default_config(document: Mapping[str, Any]) -> DefaultConfig | None:
     return None
 
 
+def _refuse_folder(config_file: Path) -> None:
+    with contextlib.suppress(OSError):  # Reading the file fails too, and names the cause.
+        if presence.is_dir(config_file):
+            raise ConfigError(
+                f"{config_file} is a folder, and not a configuration file: to keep the data there,"
+                f" pass data_dir={str(config_file)!r}"
+            )
+
+
 def _load(configured: Configured, serve_api: bool) -> tuple[Config, list[Advice]]:
     """Return the whole configuration of a server, and the warnings about its settings."""
     if isinstance(configured, str | PathLike):
-        if Path(configured).is_dir():
-            raise ConfigError(
-                f"{configured} is a folder, and not a configuration file: to keep the data there,"
-                f" pass data_dir={str(configured)!r}"
-            )
+        _refuse_folder(Path(configured))
         resolved = resolve(Path(configured))
         config = resolved.config
         advice = resolved.advice() + advise_embedded(config, serve_api, resolved.origin_of)
