@@ -11,6 +11,6 @@ pub struct LogOptions {
     pub cluster_id: String,
     /// Id of this node. A directory of another node is refused.
     pub node_id: u64,
-    /// Bytes of log after which a snapshot is made; a large state allows more.
+    /// Bytes of log after which a snapshot is made, or a quarter of the last snapshot if that is more.
     pub snapshot_bytes: u64,
 }

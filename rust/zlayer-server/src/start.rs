@@ -61,7 +61,7 @@ use super::relay::software_relay::SoftwareRelay;
 use super::relay::static_rpc::StaticRpc;
 use super::shared::Shared;
 
-/// Bytes of log after which a single voter saves a snapshot. Every start replays up to that much.
+/// Bytes of log after which a single voter saves a snapshot, unless its state is large.
 const SNAPSHOT_BYTES: u64 = 2 << 20;
 
 /// The same for a replicated log, in which a follower that is two snapshots behind needs a whole

@@ -70,6 +70,16 @@ async def test_a_folder_in_place_of_a_configuration_names_the_keyword(tmp_path):
         await zl.Cluster.open(tmp_path)
 
 
+async def test_a_release_ignores_another_clusters_lock_of_the_same_name(data, tmp_path):
+    async with (
+        zl.Cluster.open(data_dir=data) as first,
+        zl.Cluster.open(data_dir=tmp_path / "second") as second,
+        first.lock("report") as held,
+    ):
+        await second.lock("report").release()
+        assert (await first.lock_holder("report")).fence == held.fence
+
+
 async def test_a_contradiction_names_its_key(data):
     async with zl.Cluster.open({"data_dir": data, "name": "first"}):
         with pytest.raises(zl.ConfigError, match=r"name: got 'second'.* has 'first'"):

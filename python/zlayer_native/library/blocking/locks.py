@@ -117,7 +117,7 @@ class Lock(LockBase):
             LockLost: the lock had already been lost.
             LockNotHeld: the caller has acquired the lock through another object.
         """
-        hold, is_first = self._let_go()
+        hold, is_first = self._let_go(self._acquisitions.core.caller)
         self._release(hold)
         if is_first:
             raise_if_lost(hold)

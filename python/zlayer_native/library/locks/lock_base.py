@@ -10,6 +10,7 @@ from typing import Any, Self, cast
 
 from zlayer_native.errors import LockLost, LockNotHeld, ZLayerError
 from zlayer_native.library.locks.hold import Hold, entered_holds
+from zlayer_native.model.coordination import Caller
 from zlayer_native.model.generated.coordination import HeldLock
 from zlayer_native.model.scalars.arguments import Duration, optional_seconds, wrong_type
 from zlayer_native.system.forks import reopen_after_fork, reopens
@@ -115,10 +116,13 @@ class LockBase(ProcessBound):
             hold.leave()
         return hold
 
-    def _let_go(self) -> tuple[Hold | None, bool]:
+    def _let_go(self, caller: Caller) -> tuple[Hold | None, bool]:
         """Begin `release`; return the acquisition, and whether this is its first release."""
         if (hold := self._current()) is None:
-            if any(map(self._is_own_hold_of_name, entered_holds())):
+            same_lock = (
+                hold for hold in entered_holds() if (hold.name, hold.caller) == (self.name, caller)
+            )
+            if any(not hold.is_released and hold.is_own() for hold in same_lock):
                 raise LockNotHeld(
                     f"lock {self.name} was acquired through another object, and is still held:"
                     " keep the object whose `acquire` you call, and release that one"
@@ -128,9 +132,6 @@ class LockBase(ProcessBound):
         hold.let_go()
         hold.leave()
         return hold, is_first
-
-    def _is_own_hold_of_name(self, hold: Hold) -> bool:
-        return hold.name == self.name and not hold.is_released and hold.is_own()
 
 
 def raise_if_lost(hold: Hold | None) -> None:
